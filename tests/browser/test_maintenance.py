@@ -147,6 +147,25 @@ def test_maintenance_hides_no_failure_of_another_instance(
     expect(heading(visitor)).to_contain_text(f"{len(maintained)} in maintenance")
 
 
+def test_an_instance_that_fails_during_maintenance_is_labelled_but_not_down(visitor: Visitor, scene: Scene) -> None:
+    scene.maintain("mail-1", "web-1")
+    scene.fail("mail-1")
+    visitor.page.set_viewport_size({"width": NARROW, "height": 640})
+    visitor.open()
+    expect(heading(visitor)).to_have_text("2 services in maintenance")
+    for path in ("now", "services"):
+        visitor.open(f"dc1/{path}")
+        expect(row(visitor, "mail").get_by_role("cell").first).to_have_text("maintenance (failing)")
+        expect(row(visitor, "web").get_by_role("cell").first).to_have_text("maintenance")
+        assert visitor.page.evaluate("document.documentElement.scrollWidth") <= NARROW
+    for path in ("nodes/app-1", "services/mail"):
+        visitor.open(f"dc1/{path}")
+        expect(row(visitor, "mail-1")).to_contain_text(re.compile(r"maintenance \(failing\).*new disk . refused"))
+        assert visitor.page.evaluate("document.documentElement.scrollWidth") <= NARROW
+    visitor.click("mail-1")
+    expect(heading(visitor)).to_have_text("mail-1 maintenance (failing)")
+
+
 def test_a_node_that_stops_during_maintenance_has_both_labels(visitor: Visitor, scene: Scene) -> None:
     def with_failed_nodes(route: Route) -> None:
         response = route.fetch().json()
@@ -156,6 +175,54 @@ def test_a_node_that_stops_during_maintenance_has_both_labels(visitor: Visitor, 
     visitor.page.route("**/v1/console/nodes?*", with_failed_nodes)
     visitor.open("dc1/nodes/app-2")
     expect(heading(visitor)).to_have_text("app-2 maintenance (failed)")
+
+
+def without_streams(visitor: Visitor) -> None:
+    """Makes the pages request their lists, so that a test can alter the responses."""
+    visitor.allow("status of 429")
+    visitor.page.route("**/v1/console/watch?*", lambda route: route.fulfill(status=429))
+
+
+def test_the_overview_labels_a_node_that_stops_during_maintenance(visitor: Visitor, scene: Scene) -> None:
+    def with_failed_node(route: Route) -> None:
+        response = route.fetch().json()
+        route.fulfill(json=response | {"maintenance": [each | {"failed": each["node"] == "app-2"} for each in response["maintenance"]]})
+
+    scene.maintain("app-2", "app-3")
+    without_streams(visitor)
+    visitor.page.route("**/v1/console/now?*", with_failed_node)
+    visitor.open()
+    expect(row(visitor, "app-2").get_by_role("cell").first).to_have_text("maintenance (failed)")
+    expect(row(visitor, "app-3").get_by_role("cell").first).to_have_text("maintenance")
+
+
+def with_older_servers(visitor: Visitor, name: str) -> None:
+    """Answers a list as servers of version 0.11 do: they ignore ``maintenance=separate``, and do not list what is in maintenance."""
+
+    def older(route: Route) -> None:
+        response = route.fetch(url=route.request.url.replace("maintenance=separate", "maintenance=")).json()
+        route.fulfill(json=response | {"maintenance": []})
+
+    without_streams(visitor)
+    visitor.page.route(f"**/v1/console/{name}?*", older)
+
+
+def test_the_status_of_a_service_agrees_with_the_counts_of_older_servers(visitor: Visitor, scene: Scene) -> None:
+    scene.maintain("mail-1")
+    with_older_servers(visitor, "services")
+    visitor.open("dc1/services")
+    expect(visitor.page.get_by_role("group", name="Status").get_by_role("button")).to_have_text(["all 3", "1 critical", "2 passing"])
+    expect_state(row(visitor, "mail"), "critical")
+    expect(row(visitor, "mail")).to_contain_text("1 in maintenance")
+
+
+def test_the_overview_has_no_note_about_a_list_that_older_servers_lack(visitor: Visitor, scene: Scene) -> None:
+    scene.maintain("app-2")
+    with_older_servers(visitor, "now")
+    visitor.open()
+    expect(row(visitor, "app-2")).to_have_count(0)
+    expect(heading(visitor)).to_have_text("1 service in maintenance · 1 node in maintenance")
+    expect(visitor.page.locator("main")).not_to_contain_text("Showing 0 of")
 
 
 def open_map(visitor: Visitor, failed: str = "") -> None:

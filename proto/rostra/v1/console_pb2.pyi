@@ -223,6 +223,7 @@ class ServiceHealth(_message.Message):
     SINCE_MS_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
     REASON_COUNT_FIELD_NUMBER: _builtins.int
+    FAILING_IN_MAINTENANCE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Name, as registered."""
     state: Global___HealthState.ValueType
@@ -233,6 +234,8 @@ class ServiceHealth(_message.Message):
     """The most common reason why instances are not passing: the first line of a check's output, shortened."""
     reason_count: _builtins.int
     """How many instances have this reason."""
+    failing_in_maintenance: _builtins.int
+    """How many instances in maintenance mode also have a critical check, of their own or of their node. Older servers return 0."""
     @_builtins.property
     def instances(self) -> Global___StateCounts:
         """Its instances."""
@@ -251,10 +254,11 @@ class ServiceHealth(_message.Message):
         since_ms: _builtins.int = ...,
         reason: _builtins.str = ...,
         reason_count: _builtins.int = ...,
+        failing_in_maintenance: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["instances", b"instances"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["instances", b"instances", "name", b"name", "reason", b"reason", "reason_count", b"reason_count", "since_ms", b"since_ms", "state", b"state", "tags", b"tags"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failing_in_maintenance", b"failing_in_maintenance", "instances", b"instances", "name", b"name", "reason", b"reason", "reason_count", b"reason_count", "since_ms", b"since_ms", "state", b"state", "tags", b"tags"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -676,6 +680,8 @@ class Problem(_message.Message):
     REDUCED_SERVICES_FIELD_NUMBER: _builtins.int
     REDUCED_COUNT_FIELD_NUMBER: _builtins.int
     IN_MAINTENANCE_FIELD_NUMBER: _builtins.int
+    FAILING_IN_MAINTENANCE_FIELD_NUMBER: _builtins.int
+    FAILED_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     """The service; empty: none."""
     node: _builtins.str
@@ -696,6 +702,10 @@ class Problem(_message.Message):
     """Number of these services, including those not returned."""
     in_maintenance: _builtins.int
     """For a service: its instances in maintenance mode."""
+    failing_in_maintenance: _builtins.int
+    """For a service: as in ServiceHealth."""
+    failed: _builtins.bool
+    """For a node: as in NodeHealth."""
     @_builtins.property
     def lost_services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """For a node: services without a usable instance since it failed; at most 5."""
@@ -719,10 +729,12 @@ class Problem(_message.Message):
         reduced_services: _abc.Iterable[_builtins.str] | None = ...,
         reduced_count: _builtins.int = ...,
         in_maintenance: _builtins.int = ...,
+        failing_in_maintenance: _builtins.int = ...,
+        failed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["in_maintenance", b"in_maintenance", "instances", b"instances", "lost_services", b"lost_services", "node", b"node", "reason", b"reason", "reason_count", b"reason_count", "reduced_count", b"reduced_count", "reduced_services", b"reduced_services", "service", b"service", "since_ms", b"since_ms", "state", b"state", "usable", b"usable"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failed", b"failed", "failing_in_maintenance", b"failing_in_maintenance", "in_maintenance", b"in_maintenance", "instances", b"instances", "lost_services", b"lost_services", "node", b"node", "reason", b"reason", "reason_count", b"reason_count", "reduced_count", b"reduced_count", "reduced_services", b"reduced_services", "service", b"service", "since_ms", b"since_ms", "state", b"state", "usable", b"usable"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -64,6 +64,7 @@ def service_to_proto(row: ServiceRow) -> console_pb2.ServiceHealth:
         since_ms=row.since_ms,
         reason=row.reason,
         reason_count=row.reason_count,
+        failing_in_maintenance=row.failing_in_maintenance,
     )
 
 
@@ -136,6 +137,8 @@ def problem_to_proto(problem: Problem) -> console_pb2.Problem:
         reduced_services=problem.reduced_services,
         reduced_count=problem.reduced_count,
         in_maintenance=problem.in_maintenance,
+        failing_in_maintenance=problem.failing_in_maintenance,
+        failed=problem.failed,
     )
 
 

@@ -54,6 +54,8 @@ class Problem(Struct, frozen=True):
     reduced_services: Sequence[str] = ()
     reduced_count: int = 0
     in_maintenance: int = 0
+    failing_in_maintenance: int = 0
+    failed: bool = False
 
 
 class Overview(Struct, frozen=True):
@@ -176,7 +178,7 @@ def _order(problem: Problem) -> tuple[int, int, str]:
 
 
 def _node_problem(rank: int, row: NodeRow) -> Problem:
-    return Problem(rank, row.state, row.since_ms, node=row.node.name, reason=row.reason, reason_count=1)
+    return Problem(rank, row.state, row.since_ms, node=row.node.name, reason=row.reason, reason_count=1, failed=row.failed)
 
 
 def _service_problem(rank: int, row: ServiceRow) -> Problem:
@@ -190,4 +192,5 @@ def _service_problem(rank: int, row: ServiceRow) -> Problem:
         reason=row.reason,
         reason_count=row.reason_count,
         in_maintenance=row.instances.get(MAINTENANCE, 0),
+        failing_in_maintenance=row.failing_in_maintenance,
     )

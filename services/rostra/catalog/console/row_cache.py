@@ -19,7 +19,7 @@ from msgspec import Struct
 from rostra.catalog.console.check_summary import BATCH_SIZE, CheckSummary
 from rostra.catalog.console.rows import NodeRow, ServiceRow, ServiceTally, node_row
 from rostra.catalog.core.state import CatalogState
-from rostra.catalog.store.health_summary import HealthSummary, summarize_health
+from rostra.catalog.store.health_summary import HealthSummary, summarize_health, summarize_node
 from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.visibility import CATALOG, sees_check, sees_node, visible_set
 from rostra.common.access.caller import Caller
@@ -179,7 +179,7 @@ class HealthRows:
         if key not in self._standings:
             node = store.nodes.get(key)
             is_seen = node is not None and (self._sees_all or sees_node(self._caller, node.name))
-            self._standings[key] = summarize_health(store.checks_of(key, "")) if is_seen else None
+            self._standings[key] = summarize_node(store.checks_of(key, "")) if is_seen else None
         return self._standings[key]
 
 

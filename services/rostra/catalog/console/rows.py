@@ -20,6 +20,7 @@ from rostra.catalog.store.health_summary import (
     WARNING,
     HealthSummary,
     State,
+    has_critical,
     summarize_health,
     worse,
 )
@@ -56,7 +57,8 @@ class ServiceRow(Struct, frozen=True, gc=False):
 
     ``own_faults`` is the number of instances with a critical or warning check of their own, not only of their node. ``reason`` is the most
     frequent reason among the unhealthy instances, and ``reason_count`` the number of instances that have it. ``fault_reason`` and
-    ``fault_count`` are the same without the instances in maintenance.
+    ``fault_count`` are the same without the instances in maintenance. ``failing_in_maintenance`` is the number of instances in
+    maintenance that also have a critical check, of their own or of their node.
     """
 
     key: str
@@ -70,6 +72,7 @@ class ServiceRow(Struct, frozen=True, gc=False):
     fault_reason: str
     fault_count: int
     own_faults: int
+    failing_in_maintenance: int
     text: str
 
     @property
@@ -130,7 +133,17 @@ class InstanceRow(Struct, frozen=True, gc=False):
 class ServiceTally:
     """Accumulates the instances of one service into its row."""
 
-    __slots__ = ("_fault_reasons", "_first_ns", "_instances", "_latest_ns", "_own_faults", "_passing", "_reasons", "_tags")
+    __slots__ = (
+        "_failing_in_maintenance",
+        "_fault_reasons",
+        "_first_ns",
+        "_instances",
+        "_latest_ns",
+        "_own_faults",
+        "_passing",
+        "_reasons",
+        "_tags",
+    )
 
     def __init__(self) -> None:
         self._instances: Counter[State] = Counter()
@@ -143,10 +156,11 @@ class ServiceTally:
         self._latest_ns = 0
         """When the state of any instance last changed."""
         self._own_faults = 0
+        self._failing_in_maintenance = 0
         self._passing = 0
 
     def add(self, service: Service, node: HealthSummary, checks: Sequence[Check]) -> None:
-        """Adds an instance, given the health of its node and its own checks."""
+        """Adds an instance, given the health of its node (from ``summarize_node``) and its own checks."""
         self._tags.append(service.tags)
         since_ns = node.since_ns
         if node.state is PASSING:
@@ -160,14 +174,15 @@ class ServiceTally:
                 if since_ns > self._latest_ns:
                     self._latest_ns = since_ns
                 return
-        self._add_unhealthy(node, summarize_health(checks))
+        self._add_unhealthy(node, checks)
 
     def add_passing(self, count: int, latest_ns: int) -> None:
         """Adds passing instances. The last of them started passing at ``latest_ns``. Their tags are not counted."""
         self._passing += count
         self._latest_ns = max(self._latest_ns, latest_ns)
 
-    def _add_unhealthy(self, node: HealthSummary, own: HealthSummary) -> None:
+    def _add_unhealthy(self, node: HealthSummary, checks: Sequence[Check]) -> None:
+        own = summarize_health(checks)
         both = worse(node, own)
         state, since_ns = both.state, both.since_ns
         self._instances[state] += 1
@@ -178,6 +193,8 @@ class ServiceTally:
         if state is not MAINTENANCE:
             self._fault_reasons[reason] += 1
             self._own_faults += own.state is not PASSING
+        elif node.hides_critical or CRITICAL in (node.state, own.state) or (own.state is MAINTENANCE and has_critical(checks)):
+            self._failing_in_maintenance += 1
 
     def row(self, name: str, tags: Mapping[str, int] | None = None) -> ServiceRow | None:
         """Returns the service's row, or None if it has no instance. If ``tags`` is None, the tags of the added instances are used.
@@ -209,6 +226,7 @@ class ServiceTally:
             fault_reason=fault_reason,
             fault_count=fault_count,
             own_faults=self._own_faults,
+            failing_in_maintenance=self._failing_in_maintenance,
             text=_text((name, *tags)),
         )
 

@@ -7,10 +7,11 @@ the last of them started to pass.
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from rostra.common.model.catalog import NODE_MAINTENANCE, SERVICE_MAINTENANCE, Check, HealthStatus
 
@@ -38,6 +39,8 @@ class HealthSummary(Struct, frozen=True, gc=False):
     """When the state started, in nanoseconds since 1970, or 0 if unknown."""
     check: Check | None = None
     """The check that determines the state, or None if there are no checks."""
+    hides_critical: bool = False
+    """Whether maintenance hides a critical check. Only ``summarize_node`` sets it."""
 
     @property
     def reason(self) -> str:
@@ -66,6 +69,12 @@ def summarize_health(checks: Iterable[Check]) -> HealthSummary:
     return found
 
 
+def summarize_node(checks: Sequence[Check]) -> HealthSummary:
+    """Returns the result of ``summarize_health`` with ``hides_critical``. It is separate because only the console's lists need that."""
+    found = summarize_health(checks)
+    return replace(found, hides_critical=True) if found.state is MAINTENANCE and has_critical(checks) else found
+
+
 def worse(one: HealthSummary, other: HealthSummary) -> HealthSummary:
     """Returns the combined health of something that depends on both."""
     if one.state is not other.state:
@@ -83,6 +92,11 @@ def state_of(check: Check) -> State:
         return WARNING
     is_maintenance = check.check_id == NODE_MAINTENANCE or check.check_id.startswith(SERVICE_MAINTENANCE)
     return MAINTENANCE if is_maintenance else CRITICAL
+
+
+def has_critical(checks: Iterable[Check]) -> bool:
+    """Whether a check other than that of maintenance mode is critical."""
+    return CRITICAL in map(state_of, checks)
 
 
 def reason_of(check: Check) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+from rostra.catalog.console.messages import problem_to_proto
 from rostra.catalog.console.overview import GONE_MS, MAX_NAMES, MAX_PROBLEMS, Overview, Problems, gone_services, healthy_since_ms
 from rostra.catalog.store.health_summary import State
 from rostra.common.access.caller import unrestricted
@@ -117,6 +118,15 @@ def test_maintenance_is_no_problem_unless_nothing_is_left() -> None:
     assert names(overview(fleet)) == []
     fleet.node_check("b", CRITICAL, "_node_maintenance")
     assert names(overview(fleet)) == ["web"]
+
+
+def test_a_node_in_maintenance_says_whether_it_has_failed() -> None:
+    fleet = Fleet()
+    for node, status in (("a", PASSING), ("b", CRITICAL)):
+        fleet.node_check(node, status)
+        fleet.node_check(node, CRITICAL, "_node_maintenance")
+    found = overview(fleet)
+    assert (names(found), {each.node: each.failed for each in map(problem_to_proto, found.maintenance)}) == ([], {"a": False, "b": True})
 
 
 def test_more_problems_than_are_shown_are_counted() -> None:

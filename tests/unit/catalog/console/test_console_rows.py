@@ -53,6 +53,22 @@ def test_maintenance_is_a_state_of_its_own_but_a_service_without_a_usable_instan
     assert fleet.node_row("b").state is State.PASSING
 
 
+@pytest.mark.parametrize("maintained", ["node", "instance"])
+@pytest.mark.parametrize("checked", ["node", "instance"])
+@pytest.mark.parametrize("status", HealthStatus)
+def test_a_critical_check_during_maintenance_is_counted_but_is_no_fault(maintained: str, checked: str, status: HealthStatus) -> None:
+    fleet = Fleet()
+    fleet.instance("a")
+    if maintained == "node":
+        fleet.node_check("a", CRITICAL, "_node_maintenance")
+    else:
+        fleet.register("a", checks=(check("_service_maintenance:web", CRITICAL, service_id="web"),))
+    assert fleet.service_row().failing_in_maintenance == 0
+    (fleet.node_check if checked == "node" else fleet.instance)("a", status)
+    row = fleet.service_row().with_separate_maintenance()
+    assert (row.state, row.failing_in_maintenance) == (State.MAINTENANCE, int(status is CRITICAL))
+
+
 def test_since_when_nothing_is_usable_when_fewer_are_and_when_all_are() -> None:
     fleet = Fleet()
     for at, node in enumerate("abc", 10):

@@ -43,6 +43,7 @@ async def test_a_service_is_shown_with_all_its_fields(world):
                 "since_ms": 0,
                 "reason": "",
                 "reason_count": 0,
+                "failing_in_maintenance": 0,
             }
         ]
     }

@@ -20,6 +20,13 @@ export const mark = (state) => h("i", { class: `mark ${state || "none"}`, "aria-
 export const badge = (state, word) => h("span", { class: `state ${state}` }, mark(state), " ", word ?? t(`state.${state || "none"}`));
 
 /**
+ * Shows the state of a service or an instance. In maintenance, the label also says whether a check is critical.
+ * @param {string} state @param {boolean} isFailing
+ */
+export const healthBadge = (state, isFailing) =>
+  badge(state, state === "maintenance" && isFailing ? t("state.maintenance_failing") : undefined);
+
+/**
  * Shows how many instances of a failing service are in maintenance, which the state of the service does not say.
  * @param {string} state The state of the service. @param {number} count
  */

@@ -33,6 +33,7 @@ const WORDS = {
   "state.maintenance": ["maintenance", "维护中"],
   "state.in_maintenance": ["{count} in maintenance", "{count} 个维护中"],
   "state.maintenance_failed": ["maintenance (failed)", "维护中（失联）"],
+  "state.maintenance_failing": ["maintenance (failing)", "维护中（检查失败）"],
   "state.none": ["no checks", "无检查"],
   "state.failed": ["failed", "失联"],
   "state.gone": ["removed", "已移除"],

@@ -5,8 +5,8 @@ import { checkList, metaList } from "../checks.js";
 import { h } from "../dom.js";
 import { total, usable } from "../health.js";
 import { lossesIn, SERVERS } from "../impact.js";
-import { hostPort, reason } from "../instances.js";
-import { badge, copy, curl, hides, nothingIn } from "../parts.js";
+import { hostPort, instanceBadge, reason } from "../instances.js";
+import { copy, curl, hides, nothingIn } from "../parts.js";
 import { to, toNode, toService } from "../routes.js";
 import { withQuery } from "../server.js";
 import { history } from "../strip.js";
@@ -23,7 +23,7 @@ export default {
   source: ({ names: { service, node, id } }) => ({ list: "instances", parameters: { service, node, id } }),
   heading(page) {
     const [row] = page.data.rows;
-    return [h("span", null, page.route.names.id), row && [" ", badge(row.state)]];
+    return [h("span", null, page.route.names.id), row && [" ", instanceBadge(row)]];
   },
   view(page) {
     const { service, node, id } = /** @type {{service: string, node: string, id: string}} */ (page.route.names);

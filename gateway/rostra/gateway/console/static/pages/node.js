@@ -5,8 +5,8 @@ import { checkList, metaList } from "../checks.js";
 import { roundTrip } from "../distances.js";
 import { h } from "../dom.js";
 import { line, lockLines, losses, lossesIn, SERVERS } from "../impact.js";
-import { hostPort, inDns } from "../instances.js";
-import { badge, copy, curl, hides, list, loadCluster, nothingIn, table } from "../parts.js";
+import { hostPort, inDns, instanceBadge } from "../instances.js";
+import { copy, curl, hides, list, loadCluster, nothingIn, table } from "../parts.js";
 import { isLink } from "../permissions.js";
 import { to, toInstance, toNode, toService } from "../routes.js";
 import { withQuery } from "../server.js";
@@ -80,7 +80,7 @@ function loadNode(page) {
 
 /** @type {import("../parts.js").Column[]} */
 const COLUMNS = [
-  { title: t("services.state"), class: "tight", cell: (row) => badge(row.state) },
+  { title: t("services.state"), class: "tight", cell: instanceBadge },
   { title: t("services.name"), class: "name", cell: (row) => h("a", { href: toService(row.service) }, row.service) },
   { title: t("service.instance"), class: "short", named: true, cell: (row) => h("a", { href: toInstance(row) }, row.id) },
   { title: t("service.address"), class: "medium", narrow: false, cell: hostPort },

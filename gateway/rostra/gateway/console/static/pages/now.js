@@ -7,6 +7,7 @@ import {
   badge,
   clusterWords,
   firstService,
+  healthBadge,
   hides,
   loadStatus,
   mark,
@@ -172,16 +173,20 @@ function certificateNote({ certificates }) {
 
 /** @type {import("../parts.js").Column[]} */
 const COLUMNS = [
-  {
-    title: t("services.state"),
-    class: "tight",
-    cell: (row) => badge(row.state, row.isGone ? t("state.gone") : row.node && row.state === "critical" ? t("state.failed") : undefined),
-  },
+  { title: t("services.state"), class: "tight", cell: stateCell },
   { title: t("now.what"), class: "name", cell: subjectCell },
   { title: t("services.usable"), class: "number", named: true, cell: usableCell },
   { title: t("services.since"), class: "number", cell: (row) => start(row.since_ms) },
   { title: t("services.reason"), class: "why whole", narrow: "under", cell: reasonCell },
 ];
+
+/** @param {any} problem */
+function stateCell({ node, state, failed, failing_in_maintenance, isGone }) {
+  if (isGone) return badge(state, t("state.gone"));
+  if (node && state === "critical") return badge(state, t("state.failed"));
+  if (failed && state === "maintenance") return badge(state, t("state.maintenance_failed"));
+  return healthBadge(state, failing_in_maintenance > 0);
+}
 
 /** @param {any} problem */
 function subjectCell({ service, node, certificate, subject }) {

@@ -3,7 +3,7 @@
 import { answers, dnsName } from "../dns_answers.js";
 import { h } from "../dom.js";
 import { SEPARATE_MAINTENANCE, STATES, together, total, usable } from "../health.js";
-import { hostPort, inDns } from "../instances.js";
+import { hostPort, inDns, instanceBadge } from "../instances.js";
 import { badge, copy, curl, filters, hides, list, mark, nothingIn, quoted } from "../parts.js";
 import { to, toHit, toInstance, toNode, toService } from "../routes.js";
 import { agent, withQuery } from "../server.js";
@@ -67,7 +67,7 @@ export default {
 
 /** @type {import("../parts.js").Column[]} */
 const COLUMNS = [
-  { title: t("services.state"), class: "tight", cell: (row) => badge(row.state) },
+  { title: t("services.state"), class: "tight", cell: instanceBadge },
   { title: t("service.instance"), class: "name", cell: (row) => h("a", { href: toInstance(row) }, row.id) },
   { title: t("service.address"), class: "medium", cell: hostPort },
   { title: t("service.node"), class: "short", named: true, cell: (row) => h("a", { href: toNode(row.node) }, row.node) },

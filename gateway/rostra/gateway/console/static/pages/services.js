@@ -2,7 +2,7 @@
 
 import { h } from "../dom.js";
 import { SEPARATE_MAINTENANCE, STATES, total, usable } from "../health.js";
-import { alsoInMaintenance, badge, copy, curl, filters, firstService, list, nothingIn } from "../parts.js";
+import { alsoInMaintenance, copy, curl, filters, firstService, healthBadge, list, nothingIn } from "../parts.js";
 import { toService } from "../routes.js";
 import { since } from "../times.js";
 import { number, t } from "../words.js";
@@ -41,7 +41,7 @@ export default {
 
 /** @type {import("../parts.js").Column[]} */
 const COLUMNS = [
-  { title: t("services.state"), class: "tight", cell: (row) => badge(row.state) },
+  { title: t("services.state"), class: "tight", cell: (row) => healthBadge(row.state, row.failing_in_maintenance > 0) },
   { title: t("services.name"), class: "name", cell: (row) => h("a", { href: toService(row.name) }, row.name) },
   {
     title: t("services.usable"),
