@@ -6,6 +6,7 @@ import json
 import re
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
+from itertools import groupby
 from typing import Any, Final
 
 from google.protobuf.descriptor import FieldDescriptor
@@ -85,8 +86,10 @@ class Results:
             if name == "ExecuteQueryResponse.instances":  # in random order
                 ours = sorted(ours, key=lambda each: (each.node.name, each.service.id))
                 theirs = sorted(theirs, key=lambda each: (each["Node"]["Node"], each["Service"]["ID"]))
-            if name in _SORTED_BY and not self._is_by_distance:
-                theirs = sorted(theirs, key=lambda each: [key.lower() for key in _SORTED_BY[name](each)])
+            if keys_of := _SORTED_BY.get(name):
+                # A list by distance keeps the order of its nodes, so only the entries of each node are sorted.
+                runs = [list(run) for _, run in groupby(theirs, lambda each: keys_of(each)[0])] if self._is_by_distance else [theirs]
+                theirs = [each for run in runs for each in sorted(run, key=lambda each: [key.lower() for key in keys_of(each)])]
             for items in zip(ours, theirs, strict=True):
                 yield from self._of_value(kind, *items)
 
