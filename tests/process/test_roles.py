@@ -72,6 +72,12 @@ def everything(node: Deployment, dns_within_s: float = HOLD_S) -> dict[str, obje
     return {path: response.json() for path, response in responses.items()} | addresses
 
 
+def settled(node):
+    """What clients read once ``local`` has reported to gossip, which carries the tag ``awaits`` until then."""
+    eventually(lambda: "awaits" not in node.api.get("/v1/agent/members").json()[0]["Tags"], HOLD_S, "local has reported")
+    return everything(node)
+
+
 def is_as(before: dict[str, object], node: Deployment) -> bool:
     """Whether clients read the same again. A wait that ends without it names each response that differs, before and now."""
     now = everything(node, dns_within_s=0.3)  # a query is lost while dns is down
@@ -96,7 +102,7 @@ def calls_during(role: str) -> dict[str, Call]:
 
 @pytest.mark.parametrize("role", ROLES)
 def test_a_role_that_is_killed_and_started_again_is_found_by_the_others_and_no_caller_hangs(six: Deployment, role: str) -> None:
-    before = everything(six)
+    before = settled(six)
     others = {name: process.pid for name, process in six.running.items() if name != role}
     with Callers(six.http_address, calls_during(role)):
         six.running[role].kill()
@@ -110,7 +116,7 @@ def test_a_role_that_is_killed_and_started_again_is_found_by_the_others_and_no_c
 
 
 def test_the_whole_node_killed_at_once_comes_back_with_its_catalog(six: Deployment) -> None:
-    before = everything(six)
+    before = settled(six)
     six.kill()
     six.start()
     eventually(lambda: is_as(before, six), BACK_WITHIN_S + SLACK_S, "all is as before")

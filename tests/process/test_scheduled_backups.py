@@ -44,7 +44,7 @@ def test_backups_begin_when_the_bucket_exists_and_the_status_reports_it(variable
 
     try:
         node.start()
-        eventually(lambda: verdict().startswith("critical: None"), SOON_S)
+        eventually(lambda: verdict().startswith("critical: No backup has been reported"), SOON_S)
         eventually(lambda: "NoSuchBucket" in node.output, SOON_S)
         s3 = with_bucket(variables, "safe")
         s3.put_object(Bucket="safe", Key="east/mine.snap", Body=b"mine")

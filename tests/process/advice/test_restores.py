@@ -185,7 +185,7 @@ def test_a_server_with_entries_that_a_recovery_lost_joins_with_an_empty_director
     peer = {"id": (survivor.data / "node-id").read_text().strip(), "address": f"{survivor.host}:{survivor.ports.server}"}
     (survivor.data / "consensus" / "peers.json").write_text(json.dumps([peer]))
     survivor.start().serves()
-    logs(second.start(), "Stop this server, move its data away, and start it with an empty data directory")
+    logs(second.start(), "Stop this server, move its data elsewhere, and start it with an empty data directory")
     advises(survivor, "identity", "Stop that server, move its data elsewhere")
 
     use_new_directory(second.stop())

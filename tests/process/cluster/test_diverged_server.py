@@ -10,8 +10,7 @@ from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 
-CURE = "move its data away, and start it with an empty data directory"
-ADVICE = "move its data elsewhere, and start it with an empty data directory"
+CURE = "move its data elsewhere, and start it with an empty data directory"
 SERVICES = ("gossip", "consensus", "catalog", "local", "dns", "gateway")
 READS = ("kv/lost", "kv/lost?stale", "kv/lost?consistent", "kv/new?stale", "catalog/service/lost?stale", "health/service/lost?cached")
 
@@ -68,9 +67,9 @@ def test_it_refuses_every_read_also_for_a_client_that_has_no_other_server(tmp_pa
         refuses(second)
         assert CURE in second.api.put("/v1/kv/written", within_s=SOON_S).text
         status = second.run("status")
-        assert (status.returncode, ADVICE in " ".join((status.stdout + status.stderr).split())) == (2, True), status
+        assert (status.returncode, CURE in " ".join((status.stdout + status.stderr).split())) == (2, True), status
         for server in (second, cluster.server):
-            advises(server, "identity", ADVICE)
+            advises(server, "identity", CURE)
         has_recovered_data(client)
 
         cluster.server.kill()
@@ -84,7 +83,7 @@ def test_its_separate_services_use_another_server(tmp_path):
     with cluster_in(tmp_path, "open") as cluster:
         second, _ = lose_writes(cluster, roles=SERVICES)
         second.start(roles=SERVICES)
-        advises(cluster.server, "identity", ADVICE)
+        advises(cluster.server, "identity", CURE)
         has_recovered_data(second)
         cluster.server.kill()
         refuses(second)

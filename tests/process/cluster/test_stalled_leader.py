@@ -56,7 +56,7 @@ def test_the_leader_hands_over_whatever_hangs_and_no_lock_is_lost(tmp_path: Path
         assert other.api.put("/v1/kv/stored-by-the-others", 1, within_s=LIMIT_S).is_success
         eventually(has_handed_over, LIMIT_S, "a leader whose disk hangs hands over")
         eventually(lambda: renew() and is_troubled(odd), LIMIT_S, "it reports its trouble")
-        odd.running["consensus"].wait_for_line("trouble begins.*a write to the Raft log is stalled")
+        odd.running["consensus"].wait_for_line("trouble begins.*A write to the Raft log is stalled")
         assert odd.api.put(f"/v1/session/renew/{session}", within_s=LIMIT_S).is_success, "it still passes renewals on"
         assert odd.api.put("/v1/kv/written", 1, within_s=LIMIT_S).is_success, "its gateway uses another server"
         with grpc.insecure_channel(f"unix:{odd.data}/catalog.sock") as catalog:

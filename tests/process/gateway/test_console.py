@@ -50,6 +50,6 @@ def test_the_page_has_only_what_requests_without_a_token_may_read(start_node: St
     agent = start_node("-ui", f"-hcl={acl}", token=root)
     page = agent.api.get("/ui/dc1/services", headers=BROWSER).text
     first = json.loads(page.partition('id="first">')[2].partition("</script>")[0])
-    assert (first["path"], first["answer"]["rows"]) == ("/v1/console/services?dc=dc1&limit=100", [])
+    assert (first["path"], first["answer"]["rows"]) == ("/v1/console/services?dc=dc1&maintenance=separate&limit=100", [])
     assert [row["name"] for row in agent.api.get(first["path"]).json()["rows"]] == ["consul"]
     assert root not in page

@@ -51,7 +51,7 @@ def test_blocked_udp_a_lost_address_and_another_source_address_are_reported(tmp_
         client.wait_for_line("trouble ends: kind=udp_blocked", 30)
 
         on(host, "ip", "address", "del", f"{second}/24", "dev", "eth0")
-        client.wait_for_line(f"trouble begins: kind=address_lost.* at {second}", 30)
+        client.wait_for_line(f"trouble begins: kind=address_lost.* advertises {second}", 30)
         on(host, "ip", "address", "add", f"{second}/24", "dev", "eth0")
         client.wait_for_line("trouble ends: kind=address_lost", 30)
         assert "address_lost" not in server.output

@@ -1008,7 +1008,7 @@ class Core:
             self.has_diverged = True
             raise messages.Contradiction(
                 "the leader lacks entries that this server has committed, as after a recovery with peers.json. Stop this server, move "
-                "its data away, and start it with an empty data directory"
+                "its data elsewhere, and start it with an empty data directory"
             )
 
     def _is_term_durable(self) -> bool:
