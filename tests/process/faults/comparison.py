@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import Final
 
@@ -20,6 +21,8 @@ from .history import History, Kind
 from .load import FLOODED, LARGE, PAST, REGISTERS, STATUS_S, TOKEN_USES, Load
 from .locks import KEPT, holder_in
 
+NAME_IN_USE: Final = re.compile("is in use by a (live node|node that may still be running)|a living node has the name")
+"""The servers' refusal of an intruder. The last alternative is from an older release (``ROSTRA_FAULTS_VERSION``)."""
 LIMIT_S: Final = 45.0
 WORK_S: Final = 15.0
 """The part of a limit that needs the CPU. A missing node has the other 30 s to become critical."""
@@ -102,7 +105,7 @@ class Comparison:
         until_s = history.now_s() + seconds + extra_s(WORK_S) + WORK_S
         while (began := history.now_s()) < until_s:
             response = await self._calls.ask(fleet.intruder, "GET", "/v1/agent/members", within_s=PAUSE_S)
-            if response.status or "is in use by a" in fleet.intruder.output:  # a secure cluster lets it wait with closed ports
+            if response.status or NAME_IN_USE.search(fleet.intruder.output):  # a secure cluster lets it wait with closed ports
                 until_s = min(until_s, began + seconds)
             if not (response := await self._get(original, f"/v1/health/service/{SERVICE}")).problem:
                 seen = truth.instances_in(entry for entry in response.body if entry["Node"]["Node"].lower() not in others)
