@@ -239,6 +239,8 @@ def _print_next_step(error: RostraError, arguments: Sequence[str]) -> None:
         is_stale = any(argument.lstrip("-") in ("stale", "stale=true") for argument in arguments if argument.startswith("-"))
         stale = " To read the last known data without a leader, add -stale." if is_read and not is_stale else ""
         print_hint(f"Run rostra status to see why there is no leader.{stale}")
+    elif arguments[0] == "maint" and error.reason.startswith("No service registered"):
+        print_hint("-service takes the ID of an instance on this agent. For an instance on another node, add -node NAME.")
 
 
 def _open_streams() -> None:

@@ -57,8 +57,10 @@ def test_hidden_results_say_that_no_token_was_given(rostra: Rostra, agent: FakeA
     assert NO_TOKEN_HINT not in rostra(*command.split()).err
 
 
-def test_maintenance_of_an_unknown_service_suggests_the_node_flag(rostra: Rostra, agent: FakeAgent) -> None:
+def test_maintenance_of_an_unknown_service_suggests_the_node_flag(rostra: Rostra, agent: FakeAgent, monkeypatch) -> None:
     agent.responses["PUT /v1/agent/service/maintenance/web"] = (404, 'No service registered with ID "web"')
+    assert len(rostra("maint", "-enable", "-service=web").err.splitlines()) == 1, "a script gets only Consul's line"
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
     error, hint = rostra("maint", "-enable", "-service=web").err.splitlines()
     assert (error.endswith('404 (No service registered with ID "web")'), "-node NAME" in hint) == (True, True)
 

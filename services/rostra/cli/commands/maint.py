@@ -69,22 +69,11 @@ def _change(options: Namespace) -> None:
         what = f'Service maintenance is now {done} for "{options.service}"' if options.service else f"Node maintenance is now {done}"
         print_line(f'{what} on "{options.node}"')
     elif options.service:
-        _change_local_service(options, query, f"{doing} service maintenance")
+        Api(options).put(path_of("agent", "service", "maintenance", options.service), f"{doing} service maintenance", query)
         print_line(f'Service maintenance is now {done} for "{options.service}"')
     else:
         Api(options).put("/v1/agent/maintenance", f"{doing} node maintenance", query)
         print_line(f"Node maintenance is now {done}")
-
-
-def _change_local_service(options: Namespace, query: Mapping[str, str], doing: str) -> None:
-    """Changes maintenance mode for a service of this agent."""
-    try:
-        Api(options).put(path_of("agent", "service", "maintenance", options.service), doing, query)
-    except Refused as refused:
-        if refused.code == 404 and refused.reason.startswith("No service registered"):
-            advice = "-service takes the ID of an instance on this agent. For an instance on another node, add -node NAME."
-            raise NotFound(f"{refused}\n{advice}") from None
-        raise
 
 
 def _change_on_node(options: Namespace, query: Mapping[str, str], doing: str) -> None:
