@@ -172,7 +172,7 @@ def test_a_machine_that_is_removed_while_it_runs_gets_no_secret(visitor: Visitor
     expect(rows(visitor, "Members", "desk")).to_have_count(0)
     expect(rows(visitor, "Secrets", "Gossip key")).to_contain_text(re.compile(r"key\d+ (s|min)No rotation"), timeout=SOON_MS)
     expect(rows(visitor, "Backups", "current members and secrets. Restoring requires the backup key")).to_have_count(3, timeout=SOON_MS)
-    assert re.search(r"gossip key: 2.*\n.*CA: none since 2", server.cli("rotate", "status"))
+    assert re.search(r"gossip key: 2.*\n.*authority: none since 2", server.cli("rotate", "status"))
     backups = server.api.get("/v1/operator/secrets").json()["Backups"]
     assert {each["SealedTo"] for each in backups["Servers"]} == {backups["Key"]}
 
