@@ -203,7 +203,7 @@ def _issue(api: Api, token_request: Object, name: str, endpoint: Endpoint, path:
         raise
     permissions = ", ".join(link["Name"] for field in ("Policies", "Roles") for link in token.get(field) or ())
     until = f"{token['ExpirationTime'][:19].replace('T', ' ')} UTC" if "ExpirationTTL" in token_request else "the token is deleted"
-    return {"Permissions": permissions, "Valid until": until, "To undo": undo}
+    return {"Rights": permissions, "Valid until": until, "To undo": undo}
 
 
 def _print_facts(facts: Mapping[str, str]) -> None:

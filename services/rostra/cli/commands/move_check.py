@@ -67,7 +67,7 @@ def _lines(forecast: Forecast, *, is_clear: bool) -> Iterator[str]:
         "No effect in rostra": forecast.no_effect,
         "Warnings": forecast.warnings,
         "Not checked": forecast.not_checked,
-        "Settings to add": [f"{key} = {value}{FIRST_START_NOTES.get(key, '')}" for key, value in forecast.settings.items()],
+        "To set": [f"{key} = {value}{FIRST_START_NOTES.get(key, '')}" for key, value in forecast.settings.items()],
     }
     for title, lines in sections.items():
         if lines:
