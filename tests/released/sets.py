@@ -52,8 +52,6 @@ LEFT_OUT = (
     "unit/client/test_watching.py::test_more_first_calls_than_copies",
     "unit/client/test_watching.py::test_settings_outlast_a_refused_token",
     "unit/client/test_watching.py::test_without_servers_choose",
-    # It compares the help with an internal table of the release.
-    "unit/cli/test_main.py::test_without_a_command_an_overview",
     # Its arguments are too long for a process.
     "unit/cli/test_keys.py::test_keys_are_written_in_transactions",
     # These start version 0.3, as the same tests of this tree do.
