@@ -388,10 +388,11 @@ async def _serve(
 async def _feed(
     requests: AsyncIterable[Any] | Iterable[Any], write: Callable[[Any], Awaitable[None]], done_writing: Callable[[], Awaitable[None]]
 ) -> None:
-    if isinstance(requests, AsyncIterable):
-        async for message in requests:
-            await write(message)
-    else:
-        for message in requests:
-            await write(message)
-    await done_writing()
+    with contextlib.suppress(aio.AioRpcError, asyncio.InvalidStateError):  # the stream has ended, and its reader learns why
+        if isinstance(requests, AsyncIterable):
+            async for message in requests:
+                await write(message)
+        else:
+            for message in requests:
+                await write(message)
+        await done_writing()

@@ -351,6 +351,25 @@ async def test_requests_may_come_from_an_iterator(world: World) -> None:
     assert [message.results.results[0].sequence async for message in call] == [8, 10]
 
 
+async def test_a_stream_that_ends_before_its_iterator_logs_no_error(world: World, caplog: pytest.LogCaptureFixture) -> None:
+    refused, consumed = asyncio.Event(), asyncio.Event()
+
+    async def requests() -> AsyncIterator[stream_pb2.WatchRequest]:
+        await refused.wait()
+        consumed.set()
+        yield stream_pb2.WatchRequest()
+
+    call = world.catalog.Watch(requests())  # the servicer lacks this method
+    with pytest.raises(aio.AioRpcError):
+        await call.read()
+    caplog.clear()
+    refused.set()
+    await asyncio.wait_for(consumed.wait(), LIMIT_S)
+    del call
+    gc.collect()
+    assert "never retrieved" not in caplog.text
+
+
 async def test_writing_to_a_cancelled_stream_fails(world: World) -> None:
     call = world.catalog.Write()
     await call.write(batch(1))
