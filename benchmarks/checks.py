@@ -87,7 +87,7 @@ def passing(http: str) -> int:
 
 
 def processes_started() -> int:
-    """On this machine, whoever did it: accurate enough on one that is otherwise idle."""
+    """Counts those of the whole machine, which is accurate enough if it is otherwise idle."""
     with open("/proc/stat", encoding="ascii") as lines:
         return next(int(line.split()[1]) for line in lines if line.startswith("processes "))
 

@@ -106,7 +106,7 @@ async def test_a_stream_that_has_ended_tries_nothing_again() -> None:
     other = World()
     await other.ask(1)
     other.consensus.batch.set_result(7)
-    await other.answer()  # by then whoever waited for the first batch has been notified
+    await other.answer()  # by then, the waiters of the first batch have been notified
     assert world.consensus.tries == []
     for each in (world, other):
         await each.close()
