@@ -17,8 +17,6 @@ RECOVERY_S = 15.0
 STEADY_S = 4.0
 """Requests have recovered when none has failed for this long."""
 DIAGNOSIS_S = 45.0
-ISOLATION_S = 90.0
-"""The limit for a client that reaches no gossip member. It suspects itself first, so it probes more slowly, and gives each member 24 s."""
 HEALING_S = 60.0
 POLL_S = 2.0
 DESK = CLIENTS[0]
@@ -131,8 +129,7 @@ class Trial:
                 self._layout.lan.cut(sender, receiver)
 
     def _await_diagnosis(self, cell, result, failed_at):
-        is_isolated = result.victim in CLIENTS and cell.peer == "all members"
-        for _ in self._polls(failed_at, ISOLATION_S if is_isolated else DIAGNOSIS_S):
+        for _ in self._polls(failed_at, DIAGNOSIS_S):
             # The status of the cluster does not cover failed clients, so the command runs on such a host.
             status = self._layout.status(result.victim if result.victim in CLIENTS else DESK)
             result.status = " | ".join(complaints(status))
