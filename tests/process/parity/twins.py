@@ -15,6 +15,8 @@ from .wire import Agent, Http, Reply
 
 NODE: Final = "twin"
 ANY_UUID: Final = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
+_FIXED_UUID: Final = re.compile("-0000-[04]000-[08]000-")
+"""Matches the IDs that a test has chosen, and the built-in ones."""
 _OWN: Final = re.compile(".*(Index|Time)|Hash|CompleteFrom|LastContact|Fingerprint|Bytes")
 """The JSON fields whose values each agent chooses."""
 _WITH_UNKNOWN_IDS: Final = ("/v1/event/list", "/v1/acl/invitations")
@@ -48,7 +50,9 @@ class Twins:
 
     def learn(self, first: Any, second: Any) -> bool:
         """Equates two values if both are new random IDs."""
-        are_new = all(ANY_UUID.fullmatch(str(each)) and each not in self._at_second and "-0000-" not in each for each in (first, second))
+        are_new = all(
+            ANY_UUID.fullmatch(str(each)) and each not in self._at_second and not _FIXED_UUID.search(each) for each in (first, second)
+        )
         if are_new:
             self.equate(first, second)
         return are_new
