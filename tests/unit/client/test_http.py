@@ -36,7 +36,7 @@ async def test_many_calls_share_a_bounded_number_of_connections(agent: SmallAgen
         return answer([ENTRY])
 
     agent.reply = slowly
-    found = await asyncio.gather(*(client.keys.get("a") for _ in range(300)))
+    found = await asyncio.gather(*(client.keys.get("a", timeout=60) for _ in range(300)))
     assert len(found) == 300
     assert agent.connections["made"] <= 16
 

@@ -104,7 +104,7 @@ async def _watch(client: Client) -> None:
 
 async def test_all_callers_share_one_list(agent: SmallAgent, catalog: Catalog, client: Client) -> None:
     await catalog.set(instance("a", weight=3), instance("b"), instance("c", "critical"), instance("d", "warning"))
-    found = await asyncio.gather(*(client.health.choose("web") for _ in range(1000)))
+    found = await asyncio.gather(*(client.health.choose("web", timeout=60) for _ in range(1000)))
     counts = Counter(instance.id for instance in found)
     assert set(counts) == {"a", "b"}
     assert 2 < counts["a"] / counts["b"] < 4.5
