@@ -1,4 +1,4 @@
-# rostra in a container: docker build -f deploy/docker/Dockerfile -t rostra:0.12.0 .
+# rostra in a container: docker build -f deploy/docker/Dockerfile -t rostra:0.13.0 .
 # Stage one has pip and builds the wheel; stage two gets the finished environment, and no compiler, pip cache or source.
 FROM python:3.13.15-slim-bookworm AS build
 WORKDIR /src
@@ -19,7 +19,7 @@ RUN pip wheel --no-deps --no-build-isolation --wheel-dir dist . \
 FROM python:3.13.15-slim-bookworm
 LABEL org.opencontainers.image.title="rostra" \
       org.opencontainers.image.description="Service discovery and cluster membership: a Consul-compatible agent" \
-      org.opencontainers.image.version="0.12.0" \
+      org.opencontainers.image.version="0.13.0" \
       org.opencontainers.image.licenses="Apache-2.0"
 # Health checks and scripts written for Consul's image use these programs. The copy of setpriv is for CONSUL_ALLOW_PRIVILEGED_PORTS.
 RUN apt-get update \

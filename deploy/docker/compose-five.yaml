@@ -3,7 +3,7 @@
 name: rostra-five
 
 x-service: &service
-  image: rostra:0.12.0
+  image: rostra:0.13.0
   pull_policy: never # gossip builds it
   restart: unless-stopped
   stop_grace_period: 90s

@@ -4,7 +4,7 @@ name: rostra-machine
 
 services:
   agent:
-    image: rostra:0.12.0
+    image: rostra:0.13.0
     pull_policy: never
     build:
       context: ../..

@@ -6,7 +6,7 @@ name: rostra
 include: [compose.yaml]
 
 x-confined: &confined
-  image: rostra:0.12.0
+  image: rostra:0.13.0
   pull_policy: never # init builds it
   read_only: true
   tmpfs: [/tmp, /consul/data] # without the second, each container would leave an empty volume behind

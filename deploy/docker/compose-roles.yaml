@@ -4,7 +4,7 @@
 name: rostra-roles
 
 x-confined: &confined
-  image: rostra:0.12.0
+  image: rostra:0.13.0
   pull_policy: never # init builds it
   read_only: true
   tmpfs: [/tmp, /consul/data] # without the second, each container would leave an empty volume behind

@@ -11,7 +11,7 @@ x-confined: &confined
 
 x-rostra: &rostra
   <<: *confined
-  image: rostra:0.12.0
+  image: rostra:0.13.0
   pull_policy: never # init builds it
 
 x-script: &script

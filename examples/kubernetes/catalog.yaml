@@ -29,7 +29,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: catalog
-          image: rostra:0.12.0
+          image: rostra:0.13.0
           args:
             - catalog
             - -node=server-$(INDEX)

@@ -35,7 +35,7 @@ spec:
               app.kubernetes.io/component: dns
       containers:
         - name: dns
-          image: rostra:0.12.0
+          image: rostra:0.13.0
           args:
             - dns
             - -servers=consensus-0.servers,consensus-1.servers,consensus-2.servers

@@ -35,7 +35,7 @@ spec:
               app.kubernetes.io/component: gateway
       containers:
         - name: gateway
-          image: rostra:0.12.0
+          image: rostra:0.13.0
           args:
             - gateway
             - -servers=consensus-0.servers,consensus-1.servers,consensus-2.servers

@@ -29,7 +29,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: gossip
-          image: rostra:0.12.0
+          image: rostra:0.13.0
           args:
             - gossip
             - -node=server-$(INDEX)
@@ -64,7 +64,7 @@ spec:
             - {name: tmp, mountPath: /tmp}
         # The health checker runs the HTTP and TCP checks. It finds gossip through a socket in the shared volume.
         - name: local
-          image: rostra:0.12.0
+          image: rostra:0.13.0
           args:
             - local
             - -node=server-$(INDEX)

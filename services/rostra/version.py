@@ -1,6 +1,6 @@
 """The version. ``pyproject.toml``, ``rostra version``, the gossip tag ``build`` and the banner all read it from here."""
 
-VERSION = "0.12.0"
+VERSION = "0.13.0"
 
 COMMAND_LEVEL = 9
 """The newest level of commands in the replicated log that this version understands (docs/design/versions.md)."""
