@@ -12,6 +12,7 @@ import operator
 import os
 import re
 import sys
+from annotationlib import Format
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from datetime import datetime
@@ -33,7 +34,7 @@ DURATION_PART: Final = r"(\d+(?:\.\d+)?|\.\d+)(ns|us|µs|ms|s|m|h)"
 
 def checked(function: Function) -> Function:
     """Decorates a function so that the arguments of each call are validated and converted."""
-    names = [name for name, each in inspect.signature(function).parameters.items() if each.kind is each.POSITIONAL_OR_KEYWORD]
+    names = [name for name, each in _parameters(function).items() if each.kind is each.POSITIONAL_OR_KEYWORD]
 
     def call(*args: Any, **options: Any) -> Any:
         converters = _converters(function)
@@ -163,7 +164,12 @@ function's module."""
 def _converters(owner: Callable[..., Any]) -> Mapping[str, Convert]:
     """Returns the converter for each parameter of a function or dataclass."""
     module = sys.modules[owner.__module__]
-    return {name: _converter(parameter, module) for name, parameter in inspect.signature(owner).parameters.items()}
+    return {name: _converter(parameter, module) for name, parameter in _parameters(owner).items()}
+
+
+def _parameters(owner: Callable[..., Any]) -> Mapping[str, inspect.Parameter]:
+    """Returns the parameters with their annotations as text, because an annotation can name a class that is not defined yet."""
+    return inspect.signature(owner, annotation_format=Format.STRING).parameters
 
 
 def _converter(parameter: inspect.Parameter, module: Any) -> Convert:
