@@ -5,8 +5,6 @@ The phases are steady heartbeats, a restore, and a killed leader. One instance s
 The exit status is 1 if a limit is exceeded.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import itertools

@@ -1,7 +1,5 @@
 """The CPU time of a heartbeat and of an idle server. The secure cluster has one durable server and one replica."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import statistics

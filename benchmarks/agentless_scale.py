@@ -4,8 +4,6 @@ Two cores cannot run enough replicas. So a real one serves every twentieth insta
 Those are the product's own reports, outbox and failover, without HTTP. The exit status is 1 if a limit is exceeded.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import gc

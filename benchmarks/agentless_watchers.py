@@ -1,7 +1,5 @@
 """Opens up to 50,000 blocking queries at one replica, until it refuses one. Then changes every service, which wakes them all."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import sys

@@ -4,8 +4,6 @@ For each agent: register, wait until every check has passed once, then measure o
 that of its children, which are the scripts, and how many runs a second there were.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

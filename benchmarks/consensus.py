@@ -6,8 +6,6 @@ process over gRPC to the leader. Samples of them alternate. Where the machine is
 CPU time that the servers spend on one proposal: it hardly depends on who else is there.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

@@ -1,7 +1,5 @@
 """What ``consensus.py`` and its peer share: how a load is described and what is measured of it."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 from abc import ABC, abstractmethod

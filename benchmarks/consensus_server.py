@@ -1,8 +1,6 @@
 """One server of a replicated log and nothing else: what ``consensus.py`` measures, and what the contract tests use. Ended by SIGTERM or
 SIGKILL."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import math

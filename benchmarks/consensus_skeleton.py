@@ -5,8 +5,6 @@ and puts it on its own disk; a follower puts it on disk and says so; whoever pro
 bytes: no terms, no elections, no reads, no errors, and nothing survives a restart.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import subprocess

@@ -6,8 +6,6 @@ by the clock on the wall, so it needs a machine without other work. Tasks of the
 time. "All pages" are those of the menu, a service, an instance and a node, opened one after the other by their links.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import subprocess

@@ -5,8 +5,6 @@ server is asked over UDP, one question after the other, until its answer shows t
 second question. Rounds alternate between the two.
 """
 
-from __future__ import annotations
-
 import argparse
 import http.client
 import json

@@ -3,8 +3,6 @@
 Requests that consist of a few byte strings are encoded manually.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -4,8 +4,6 @@ Both clusters have three durable servers, mutual TLS between them, TLS to client
 leader, and every read is confirmed by a quorum.
 """
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence

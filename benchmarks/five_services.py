@@ -1,7 +1,5 @@
 """What preloading gains and costs, and mixed traffic: a server as five services, beside a single process and Consul."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import itertools

@@ -3,8 +3,6 @@
 Both programs hold the same data (``fleet_data``), and get the same requests (``fleet_operations``) in turn.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

@@ -1,7 +1,5 @@
 """A client agent that has just joined each fleet: its start, its memory, its CPU time at rest, and commands that ask it."""
 
-from __future__ import annotations
-
 import http.client
 import os
 import subprocess

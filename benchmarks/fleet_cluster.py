@@ -1,7 +1,5 @@
 """Three durable servers and a client agent of one program, with TLS between them, encrypted gossip, and optional access control."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

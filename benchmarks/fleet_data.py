@@ -1,7 +1,5 @@
 """What the fleet has stored, the same for both programs, and the requests that store it."""
 
-from __future__ import annotations
-
 import base64
 import itertools
 import json

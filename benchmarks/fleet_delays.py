@@ -1,7 +1,5 @@
 """How long the users of a fleet wait: requests at a fixed rate, a failed check until DNS shows it, and one change for many watchers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math

@@ -5,8 +5,6 @@ each of the three servers, or each of three new clients. Consul makes every resp
 leader, or at the client that uses the leader.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Requests on a number of connections, each sent when the one before is answered. Every response is checked."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import ssl

@@ -1,7 +1,5 @@
 """What the fleet asks: one kind of request for each row, and the mix."""
 
-from __future__ import annotations
-
 import base64
 import bisect
 import itertools

@@ -5,8 +5,6 @@ without a word): one of three Serf agents; one of two while ours and the other w
 ``serf members`` or our list shows it failed; asking takes Serf's command some hundredths of a second, ours none. Needs ``serf`` on PATH.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import logging

@@ -4,8 +4,6 @@ They know all of each other from the start and find nobody dead; all that they s
 one thread stands for a thousand of them, and its own speed hardly matters to what is measured.
 """
 
-from __future__ import annotations
-
 import heapq
 import itertools
 import random

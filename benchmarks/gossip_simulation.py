@@ -5,8 +5,6 @@ Then Lifeguard's experiment, with and without its parts. One seed replays everyt
 says so. 10,000 members take some minutes and 3 GB: ``-members 10000 -no-lifeguard``.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import math

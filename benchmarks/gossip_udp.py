@@ -5,8 +5,6 @@ simulated peers on real UDP and TCP of the loopback interface: CPU and memory at
 pings. Last, how long the event loop of a member stands still while it takes in a push-pull of 10,000.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import gc

@@ -1,7 +1,5 @@
 """The CPU time of small gRPC calls, compared with an empty call or with the equivalent HTTPS request to Consul."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

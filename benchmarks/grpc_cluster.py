@@ -1,7 +1,5 @@
 """The data set of the gRPC benchmarks, and connections to the clusters that hold it."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

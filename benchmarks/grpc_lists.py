@@ -1,7 +1,5 @@
 """The CPU time of repeated reads of a changing list at the leader: rostra over gRPC, and Consul over HTTPS."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import AsyncExitStack

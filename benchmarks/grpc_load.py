@@ -1,7 +1,5 @@
 """The load generator of the gRPC benchmarks. The same loops drive rostra, Consul and etcd; only the requests differ."""
 
-from __future__ import annotations
-
 import asyncio
 import statistics
 import time

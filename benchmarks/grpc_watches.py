@@ -1,7 +1,5 @@
 """The cost of one change to a service or key that many clients watch, at a client agent and at a gateway replica."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import AsyncExitStack
 from functools import partial

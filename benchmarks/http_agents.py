@@ -3,8 +3,6 @@
 Both programs take the same flags, so one list starts either. Each agent has a loopback address of its own and ports found free.
 """
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

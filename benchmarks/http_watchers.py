@@ -4,8 +4,6 @@ memory.
 Beside Consul, in turn. The watchers are a process of their own, which only counts answers; its own part in the time is the same for both.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

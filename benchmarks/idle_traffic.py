@@ -4,8 +4,6 @@ Both clusters run at the same time, with default settings: three servers and two
 agent has a service, and has answered a write and a read. The figures are the counters of its interface, so they include all headers.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

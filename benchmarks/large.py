@@ -1,7 +1,5 @@
 """The large size, beside Consul: what long work costs one server, and whether it holds up small requests. ``report.py`` runs the steps."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import time

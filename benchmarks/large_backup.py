@@ -1,7 +1,5 @@
 """How much longer a small read takes during a backup of 100,000 keys. rostra's backup is a scheduled one; Consul has no schedule."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

@@ -1,7 +1,5 @@
 """A large catalog as a backup file, which a restore puts into an agent in seconds: registrations one by one take minutes."""
 
-from __future__ import annotations
-
 import itertools
 import random
 import socket

@@ -1,7 +1,5 @@
 """The long lists of gRPC, read as a program does: in pages or parts, with the default limits of its channel."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from functools import partial
 from typing import Any, NamedTuple

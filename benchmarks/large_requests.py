@@ -1,7 +1,5 @@
 """What the large catalog is asked: every list, and steady small requests."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import random

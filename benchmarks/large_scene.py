@@ -1,8 +1,6 @@
 """Three servers of rostra with ``raft_multiplier = 1`` go through backups, a garbage collection and every list, under steady small
 requests. There must be no election, and no request may fail."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterator, Sequence

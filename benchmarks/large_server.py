@@ -1,7 +1,5 @@
 """A durable server of either program for the large size. rostra's runs as a ``timed_agent``."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import ssl

@@ -1,7 +1,5 @@
 """One durable server in each layout of rostra's processes, and its counterpart in Consul."""
 
-from __future__ import annotations
-
 import ssl
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The requests of the part "process layouts". rostra and Consul get the same ones in turn."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import socket

@@ -5,8 +5,6 @@ The DNS row alternates between a local and a linked service of the same size, at
 loopback addresses.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import socket

@@ -3,8 +3,6 @@
 Each trial has a new cluster in network namespaces, so it needs root. All trials of a round run at the same time: they mostly wait.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

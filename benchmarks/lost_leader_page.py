@@ -1,7 +1,5 @@
 """The trials of ``lost_leader.py``, and their rows in the pages."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """What a benchmark ran on, and against which versions."""
 
-from __future__ import annotations
-
 import os
 import platform
 import re
@@ -79,7 +77,7 @@ def _version(command: Sequence[str], path: str) -> str:
     """The first number that it says, or that it is not here."""
     try:
         done = subprocess.run(command, env={**os.environ, "PATH": path}, capture_output=True, text=True, timeout=LIMIT_S, check=False)
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return NOT_HERE
     found = NUMBER.search(done.stdout + done.stderr)
     return found[0] if found else "here"

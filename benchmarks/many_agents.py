@@ -11,8 +11,6 @@ hold. STARVED (2): the same, but the simulator lacked CPU time, so the run says 
 The limits of CPU time and memory depend on the machine: a row says MISSED, and the result stays.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import itertools

@@ -6,8 +6,6 @@ the leader keeps no check ``serfHealth`` for it, and nobody asks it over HTTP or
 makes a default read now and then.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import logging

@@ -7,8 +7,6 @@ An agent gives 65 % of its open files to HTTP, so 20,000 blocking queries need a
 are subscriptions on gRPC streams to the same agent, which passes them on to its server and keeps no views for them.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

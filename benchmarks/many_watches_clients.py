@@ -1,7 +1,5 @@
 """The clients of ``many_watches.py``: watchers over HTTP and gRPC, and a process that reads beside them."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import socket

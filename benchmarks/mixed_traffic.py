@@ -1,7 +1,5 @@
 """The steady traffic of a small site: lookups, health reads, watchers and a few changes, for services with Zipf popularity."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

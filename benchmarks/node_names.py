@@ -4,8 +4,6 @@ Each rostra sample uses a new process and queries as many names as there are nod
 list, which the median of short samples would hide. Consul keeps no state between these queries.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import socket

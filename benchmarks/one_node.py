@@ -4,8 +4,6 @@ Every sample is printed, then a table of medians with ratios (rostra / Consul). 
 moment of the machine falls on both. Everything listens on 127.0.0.1, on ports found free.
 """
 
-from __future__ import annotations
-
 import argparse
 import compileall
 import os
@@ -66,7 +64,7 @@ def answered(url: str) -> bool:
     try:
         with urllib.request.urlopen(url, timeout=1.0) as response:
             return b'"Node"' in response.read()
-    except (OSError, urllib.error.URLError):
+    except OSError, urllib.error.URLError:
         return False
 
 

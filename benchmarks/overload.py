@@ -4,8 +4,6 @@ Three servers get transactions through a client agent or a replica. The capacity
 rate, whether or not earlier ones are answered, and each is timed from the moment at which it was due.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import base64

@@ -1,7 +1,5 @@
 """The samples of the runs, and the pages that are made from them: all rows with plots, and the table of README.md."""
 
-from __future__ import annotations
-
 import re
 import statistics
 from collections.abc import Sequence

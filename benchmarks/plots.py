@@ -1,7 +1,5 @@
 """A plot of ratios as plain SVG. It has a ground of its own, so it is readable on a light and a dark page."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from html import escape

@@ -4,8 +4,6 @@ Each pair is a replica and a client agent, one after the other, which get the sa
 not count. Both start without files, so in a secure cluster the time includes their admission. Everything listens on loopback addresses.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import os

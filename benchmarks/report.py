@@ -4,8 +4,6 @@ The source tree is first installed into a new virtual environment. Results are s
 If a row fails, it is reported and the run continues.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

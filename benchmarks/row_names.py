@@ -1,7 +1,5 @@
 """The names of the report's parts, and of the rows that several modules refer to."""
 
-from __future__ import annotations
-
 from typing import Final
 
 OPEN: Final = "HTTP and DNS without ACLs"

@@ -1,7 +1,5 @@
 """What a benchmark found, so that a program can read it: ``-json FILE`` of each benchmark, and the samples of ``report.py``."""
 
-from __future__ import annotations
-
 import argparse
 import math
 import statistics

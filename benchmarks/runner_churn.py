@@ -3,8 +3,6 @@
 The runner is a client agent, so its time includes nothing of the server. The exit status is 1 if the ratio exceeds 2.
 """
 
-from __future__ import annotations
-
 import statistics
 import sys
 import tempfile

@@ -3,8 +3,6 @@
 Each program runs one server with a data directory, which has served some usual requests. The floods need ``wrk``.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import statistics

@@ -1,7 +1,5 @@
 """The memory and disk space of three durable servers with 500 MB of values, while idle and while a follower catches up."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import random

@@ -13,8 +13,6 @@ run of less than 40 minutes may fail.
 A failed request is repeated and counted. A busy machine makes the run longer, but it has the same number of names.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json
@@ -297,7 +295,7 @@ async def members(directory: Path, join: Ports, failures: Counter[str]) -> None:
                 await asyncio.to_thread(eventually, partial(is_registered, member), RESPONSE_S, "the new member is registered")
                 await Caller(member, failures).send("PUT /v1/agent/leave", None, MANAGEMENT)
                 await asyncio.to_thread(eventually, lambda: member.process.poll() is not None, RESPONSE_S, "it has left")
-            except (AssertionError, OSError):
+            except AssertionError, OSError:
                 failures["member"] += 1
 
 

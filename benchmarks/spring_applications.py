@@ -1,7 +1,5 @@
 """The Spring applications of ``spring_failures.py``: a caller, and the instances of the service that it calls."""
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """The clusters of ``spring_failures.py``: three durable servers with TLS and ACLs, and the agent that the applications use."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

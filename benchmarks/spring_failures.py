@@ -3,8 +3,6 @@
 The systems take turns, and only one is measured at a time. docs/benchmarks/spring.md has the method.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import signal

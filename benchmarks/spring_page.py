@@ -1,7 +1,5 @@
 """The trials of ``spring_failures.py``, and their rows in the pages."""
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Callable, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The faults of ``spring_failures.py``, and what is measured during each."""
 
-from __future__ import annotations
-
 import json
 import signal
 import time

@@ -1,7 +1,5 @@
 """Requests at a steady rate, for ``spring_failures.py``."""
 
-from __future__ import annotations
-
 import http.client
 import itertools
 import threading

@@ -3,8 +3,6 @@
 python benchmarks/testing_agents.py
 """
 
-from __future__ import annotations
-
 import json
 import os
 import resource

@@ -5,8 +5,6 @@
 The commands are signals, and the agent answers each by writing FILE.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

@@ -4,8 +4,6 @@ Each commit has three durable servers with a process for each service, and a gat
 median of alternating rounds, and the geometric mean of each other commit's ratios to it. Name the first commit twice to see the noise.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import gc

@@ -5,8 +5,6 @@ The first part is a real client with gRPC's own resolver. In the second, each cl
 open it. All are in this process, whose part in the time cannot be split from the agent's. Consul has no such service without a mesh.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

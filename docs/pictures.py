@@ -4,8 +4,6 @@ It starts three servers on addresses of its own. Their clock is moved, so that t
 run shows the same times.
 """
 
-from __future__ import annotations
-
 import datetime
 import mmap
 import struct

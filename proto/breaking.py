@@ -4,8 +4,6 @@ The released commit is the last of ``tool.rostra.releases`` in pyproject.toml; t
 Exit code 0 means that nothing is broken. Otherwise buf names every break, or a message says why the released contracts cannot be read.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tempfile

@@ -4,8 +4,6 @@ Stubs need a protobuf and a grpcio that are as new as their compiler, so the com
 own, because it would hold back protobuf here. Needs uv and mypy-protobuf from the ``dev`` dependency group.
 """
 
-from __future__ import annotations
-
 import argparse
 import filecmp
 import importlib.util

@@ -6,8 +6,6 @@ the peers have been installed, no interop test may be skipped, for whatever reas
 and ``REQUIRE_GUARDS=1`` for ``guard``.
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import os

@@ -1,7 +1,5 @@
 """Prints the libraries installed in a directory, with the names and texts of their licences: ``licenses.py DIR``."""
 
-from __future__ import annotations
-
 import re
 import sys
 from importlib.metadata import Distribution, distributions

@@ -4,8 +4,6 @@ metrics and health. A process without that address is considered healthy while i
 It runs every 10 s in each container, and imports are most of its cost. So it uses a bare socket.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

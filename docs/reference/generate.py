@@ -4,8 +4,6 @@ Each page is one function: rows of the table of settings, of the table of comman
 metrics registry. Other pages have only generated parts, between two marks. Needs the ``dev`` dependency group (protoc).
 """
 
-from __future__ import annotations
-
 import argparse
 import importlib
 import pkgutil

@@ -1,7 +1,5 @@
 """The selectors of filters and the verbs of transactions. A new verb fails here until it has a row."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from docs.reference.markup import Page, code, table

@@ -1,7 +1,5 @@
 """Markdown for the generated parts of the reference."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 Page = Iterator[str]

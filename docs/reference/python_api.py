@@ -1,7 +1,5 @@
 """The public classes and functions, from their source and docstrings. The result is Markdown, so it can be read without the site too."""
 
-from __future__ import annotations
-
 import ast
 import dataclasses
 import inspect

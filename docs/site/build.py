@@ -4,8 +4,6 @@ It needs the dependency group ``site``, and npm for the first build. A link to a
 The site loads nothing from other hosts. To read it: ``python -m http.server -b 127.0.0.1 -d OUT``.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import logging

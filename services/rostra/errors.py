@@ -36,8 +36,6 @@ where they arrive. A broken invariant is an ``assert`` and terminates the proces
 error to a gRPC status and an HTTP code.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rostra.hidden import without_credentials

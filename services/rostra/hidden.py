@@ -1,7 +1,5 @@
 """Removes credentials from URLs before they appear in a log line, a message or the output of a check."""
 
-from __future__ import annotations
-
 import re
 
 HIDDEN = "<hidden>"

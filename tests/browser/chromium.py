@@ -1,7 +1,5 @@
 """Starts Chromium without anything that reaches beyond the test."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator, Sequence

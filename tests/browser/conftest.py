@@ -1,7 +1,5 @@
 """``visitor``: a browser's new tab on the console of a real agent. Any complaint of the browser fails the test at its end."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path

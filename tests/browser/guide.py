@@ -1,7 +1,5 @@
 """A secure cluster from the commands in cluster.md. Only addresses, ports, directories and timers differ."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from pathlib import Path

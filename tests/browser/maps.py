@@ -1,7 +1,5 @@
 """Generated coordinates for the map, because one machine has no distances."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """People who log in at a real provider, and their permissions."""
 
-from __future__ import annotations
-
 import re
 from urllib.parse import parse_qs, urlsplit
 

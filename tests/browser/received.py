@@ -1,7 +1,5 @@
 """How much a tab receives."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

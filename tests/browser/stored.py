@@ -1,7 +1,5 @@
 """Keys as programs write them, beside the console."""
 
-from __future__ import annotations
-
 import base64
 from urllib.parse import quote
 

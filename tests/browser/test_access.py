@@ -1,7 +1,5 @@
 """Access control in the console: why a request is refused, records with a review before each change, and secrets only on request."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

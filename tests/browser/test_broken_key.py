@@ -1,7 +1,5 @@
 """One story through single sign-on, the history of keys and gRPC, with real counterparts, in a cluster that has an agent of 0.3."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Every chart has a legend and labelled axes, which match what it plots and fit on a phone."""
 
-from __future__ import annotations
-
 import re
 from itertools import pairwise
 

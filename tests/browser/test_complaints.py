@@ -1,7 +1,5 @@
 """The browser refuses markup made of text, and the tests hear what it says."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.sync_api import Error
 

@@ -1,7 +1,5 @@
 """Differences of texts, as the console shows and merges them. Its module runs in the browser, like the pages."""
 
-from __future__ import annotations
-
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from playwright.sync_api import expect

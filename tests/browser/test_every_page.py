@@ -1,7 +1,5 @@
 """Every page of the console: its policy, its accessibility, and no sideways scrolling."""
 
-from __future__ import annotations
-
 import colorsys
 import re
 

@@ -1,7 +1,5 @@
 """The field that finds services, nodes, addresses, tags, metadata, keys and prepared queries."""
 
-from __future__ import annotations
-
 from playwright.sync_api import Route, expect
 
 from ..process.harness.deployment import Deployment

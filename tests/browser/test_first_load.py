@@ -1,7 +1,5 @@
 """What a browser loads before a page can be read, also behind a proxy that serves the console below a path of its own."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Keys in the console: an edit within four clicks, two writers of one key, and bytes that stay as they are."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

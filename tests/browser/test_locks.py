@@ -1,7 +1,5 @@
 """Locks in the console: who holds one, what goes with it, and one that was lost meanwhile."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Login with a real provider of OpenID Connect. The console is read-only, which must not keep people out."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from urllib.parse import urlencode
 

@@ -1,7 +1,5 @@
 """Maintenance is shown as maintenance on every page, and hides no failure of another instance."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The site of the manual, as ``docs/site/build.py`` builds it, served below a path."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

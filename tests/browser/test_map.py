@@ -1,7 +1,5 @@
 """Map stays readable with any number of nodes."""
 
-from __future__ import annotations
-
 from itertools import combinations
 from typing import Any
 

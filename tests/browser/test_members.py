@@ -1,7 +1,5 @@
 """In a secure cluster, Remove does what ``rostra node remove`` does."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from playwright.sync_api import BrowserContext, expect

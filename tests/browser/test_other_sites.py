@@ -1,8 +1,6 @@
 """No page of another site can write to an agent, by any way that a browser has. The agent takes a write without ``Origin`` for that of a
 program, so this shows that a browser always sends it."""
 
-from __future__ import annotations
-
 import http.client
 import threading
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ The walk collects each button, form, text area, tab and link to access control o
 with the tokens that get it. So a new action fails here until it is listed, and then it fails if it does not ask for its right.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """People run the cluster of cluster.md in the console, over HTTPS."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,8 +1,6 @@
 """What operators ask about services and nodes. The response is there within the number of clicks that the console promises, and all of it
 can be done with the keyboard alone."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The console must not send much: it is also used over slow connections. ``benchmarks/console.py`` has the other limits."""
 
-from __future__ import annotations
-
 from playwright.sync_api import Browser, expect
 
 from ..process.harness.deployment import Deployment

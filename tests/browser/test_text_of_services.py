@@ -1,7 +1,5 @@
 """Names, tags, metadata and outputs of checks are shown as they were written, whatever they contain."""
 
-from __future__ import annotations
-
 from urllib.parse import urlencode
 
 import pytest

@@ -1,7 +1,5 @@
 """No tick, count or empty list claims more than the token may see, or than could be asked."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The versions of a key in the console: differences, a restore that overwrites nothing unseen, and what is not known."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

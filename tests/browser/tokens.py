@@ -1,7 +1,5 @@
 """Tokens and ACL settings for tests of the web console."""
 
-from __future__ import annotations
-
 from ..process.harness.http import Api
 from .visitor import Visitor
 

@@ -1,7 +1,5 @@
 """What is in the catalog of the tests: some services in every state, so that each page has something to show."""
 
-from __future__ import annotations
-
 from ..process.harness.http import Api
 
 NODES = {"app-1": "10.0.3.1", "app-2": "10.0.3.2", "app-3": "10.0.3.3", "db-1": "10.0.3.40"}

@@ -1,7 +1,5 @@
 """A person who uses the console in one tab, and what the browser says meanwhile."""
 
-from __future__ import annotations
-
 import re
 import time
 

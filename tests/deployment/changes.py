@@ -1,7 +1,5 @@
 """The scenes of a cluster that changes while applications write to it. Most use ``helm template`` alone."""
 
-from __future__ import annotations
-
 import json
 import threading
 import uuid

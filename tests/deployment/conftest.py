@@ -1,7 +1,5 @@
 """The release that the tests of the package share."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -4,8 +4,6 @@ The control plane runs at the bridge. Each machine has network, mount and host n
 control groups, so limits of memory have no effect. Nothing enforces a NetworkPolicy.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

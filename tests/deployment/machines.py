@@ -1,7 +1,5 @@
 """Fresh Debian machines with systemd as the first process. Each has its own namespaces, and reaches only a linked machine."""
 
-from __future__ import annotations
-
 import platform
 import subprocess
 import tempfile

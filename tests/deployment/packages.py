@@ -1,7 +1,5 @@
 """The files of a release, and commands for the machines that run its package."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 from typing import Any, Final

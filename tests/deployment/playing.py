@@ -1,7 +1,5 @@
 """Plays scenes on a new Kubernetes that has rostra's image."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Callable

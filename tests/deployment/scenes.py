@@ -3,8 +3,6 @@
 Each scene goes on from the one before it.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import ssl

@@ -1,7 +1,5 @@
 """The chart and rostra's image on three real nodes. A start of Kubernetes is slow, so each test plays many scenes."""
 
-from __future__ import annotations
-
 import pytest
 
 from . import changes, scenes

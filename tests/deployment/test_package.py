@@ -3,8 +3,6 @@
 ``ROSTRA_RELEASE`` names the directory of a release. Without it, the tests build one from the checkout, which must be clean.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

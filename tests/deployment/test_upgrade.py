@@ -3,8 +3,6 @@
 All timeouts have their defaults, so this needs a quiet machine. ``ROSTRA_LAST_PACKAGE`` names the released package, or one is built.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """``examples/kubernetes`` on three real nodes, with the commands of its page. Names are cached for 30 s, as on a default cluster."""
 
-from __future__ import annotations
-
 import re
 from ipaddress import ip_address
 

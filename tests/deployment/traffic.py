@@ -1,7 +1,5 @@
 """Applications without an agent that write, send heartbeats, hold a lock and resolve names. No request is repeated."""
 
-from __future__ import annotations
-
 import subprocess
 import threading
 import uuid

@@ -1,7 +1,5 @@
 """Updates of a StatefulSet while the pod of server 0 is down, with and without ``deploy/helm/update-policy.yaml``."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 
 from tests.support.waiting import eventually

@@ -4,8 +4,6 @@
 options are libFuzzer's. An input that breaks something is left in a file, which is an option too: it is then run alone.
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

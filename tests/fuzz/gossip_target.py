@@ -4,8 +4,6 @@ The first byte of an input says where the rest goes in: as a datagram or as a st
 members live on from input to input, so that their bounds are tested too.
 """
 
-from __future__ import annotations
-
 import random
 
 from rostra.gossip.wire.envelope import Envelope

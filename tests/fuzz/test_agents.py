@@ -3,8 +3,6 @@
 A short run of one seed; docs/contributing/tests.md has the longer ones.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The fuzz target itself, on its seeds and a few changed ones: so that it still works when somebody wants to fuzz."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

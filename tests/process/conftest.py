@@ -1,8 +1,6 @@
 """Deployments that the tests of a file share, and those that a test has for itself. None is kept for the next file, because ten seconds
 without work cost more than a start."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Stores and checks lists that exceed one gRPC message."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 
 import grpc

@@ -1,7 +1,5 @@
 """The benchmark of the large size, with a five-hundredth of its data."""
 
-from __future__ import annotations
-
 import json
 import runpy
 import subprocess

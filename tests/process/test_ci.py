@@ -1,7 +1,5 @@
 """Each test has one tier, and CI hides no failure. The real ``conftest.py`` judges a small tree of tests."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The client commands against a node in one process and in six, and Consul's own command against rostra."""
 
-from __future__ import annotations
-
 import base64
 import json
 import subprocess

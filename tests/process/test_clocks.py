@@ -1,7 +1,5 @@
 """Durations and dates while wall clocks are set: in real servers, with both engines, and after an upgrade."""
 
-from __future__ import annotations
-
 import re
 import struct
 import sys

@@ -1,7 +1,5 @@
 """ConsoleService of real agents: what is wrong, since when, and only what a token may see."""
 
-from __future__ import annotations
-
 import time
 
 import grpc

@@ -1,7 +1,5 @@
 """The metrics that alerts use, under Consul's names: at the HTTP API of a node whose roles run apart, and at statsd."""
 
-from __future__ import annotations
-
 import math
 import signal
 import socket

@@ -1,7 +1,5 @@
 """Each program in ``examples/`` is run as its README says."""
 
-from __future__ import annotations
-
 import ast
 import re
 import signal

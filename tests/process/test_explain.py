@@ -1,7 +1,5 @@
 """``rostra explain`` and ``rostra changes`` with a real node."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """``rostra explain`` takes the names that dig takes, and succeeds only if DNS really answers."""
 
-from __future__ import annotations
-
 import json
 import signal
 from collections.abc import Iterator

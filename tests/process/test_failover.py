@@ -1,7 +1,5 @@
 """Prepared queries with real datacenters: one without the service, one that hangs or is gone, one that has it."""
 
-from __future__ import annotations
-
 import signal
 
 import grpc

@@ -1,7 +1,5 @@
 """What a client agent has loaded while it is idle, what it loads at first use, and what it does if it cannot."""
 
-from __future__ import annotations
-
 import os
 import re
 import resource

@@ -1,8 +1,6 @@
 """Go projects test against a program called ``consul``: the public package ``sdk/testutil`` writes a file of these fields, starts
 ``consul agent -config-file FILE``, waits for a leader over HTTP, and interrupts the process at the end."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import signal

@@ -1,7 +1,5 @@
 """Long lists for a plain grpcio client with its default options, which takes messages of 4 MiB."""
 
-from __future__ import annotations
-
 import grpc
 import pytest
 

@@ -1,7 +1,5 @@
 """Without a leader, every request that needs one is held for ``performance.rpc_hold_timeout``, and then fails with Consul's text."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager

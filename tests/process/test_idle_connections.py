@@ -3,8 +3,6 @@
 One scene has every kind of connection. The kernel then reports when each last carried a packet, so a new kind is judged too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shutil

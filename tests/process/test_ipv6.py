@@ -1,7 +1,5 @@
 """IPv6 beside IPv4, on hosts that have both."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

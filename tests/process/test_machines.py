@@ -1,7 +1,5 @@
 """What machines do to an agent: directories of other users, signals at any moment, few open files, scripts that mind how it was started."""
 
-from __future__ import annotations
-
 import os
 import re
 import resource

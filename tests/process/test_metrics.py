@@ -1,7 +1,5 @@
 """Metrics, liveness and readiness on ``-metrics-addr``, of an agent and of each role alone."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """``rostra status`` counts and names the missing voters, and a faultless first start logs no warning."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

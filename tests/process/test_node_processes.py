@@ -1,8 +1,6 @@
 """A node knows its processes, and a command reaches all of them: in one agent, in six processes, and with an edge that has no data
 directory. All processes of a node read one configuration directory, and have the same metrics port."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import math

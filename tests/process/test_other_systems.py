@@ -1,7 +1,5 @@
 """rostra in a Python that is made to look like that of macOS or Windows: the client works, and what needs Linux says so."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

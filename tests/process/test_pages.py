@@ -1,7 +1,5 @@
 """Every command that README and documentation show is run, and shows what they say. See ``pages/page.py`` for how blocks are marked."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from pathlib import Path

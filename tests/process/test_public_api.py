@@ -1,7 +1,5 @@
 """Port 8502 on a server, a client, a split server and a gateway replica: all its methods, alternatives and error reasons."""
 
-from __future__ import annotations
-
 import re
 import signal
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """What is registered reads back as it was written: on every path, in filters, after a restart and from a backup."""
 
-from __future__ import annotations
-
 import json
 import signal
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Starts that cannot succeed: one clear line that names the culprit, exit code 1, nothing left."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Each of the six processes is replaced while clients ask, and no request fails (docs/guides/operate/processes.md#replace-a-process)."""
 
-from __future__ import annotations
-
 import json
 import re
 import select

@@ -1,7 +1,5 @@
 """The requirements of the wheel: they leave an application's packages alone, they resolve everywhere, and their lower bounds are true."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

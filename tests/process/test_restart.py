@@ -1,7 +1,5 @@
 """A single durable server: what it keeps, in which directory, and how indexes go on."""
 
-from __future__ import annotations
-
 import signal
 import stat
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ What is promised, and what each test measures: the others find it again within 2
 clear error within 1 s, or within the hold time where a role may come back, or with ``stale`` the last known answer; never a hang.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import dns.exception
@@ -47,7 +45,7 @@ def six(breakable: Deployment) -> Deployment:
     """The node, whole, whatever the test before left of it."""
     try:
         breakable.start(within_s=4.0)
-    except (AssertionError, RuntimeError):
+    except AssertionError, RuntimeError:
         breakable.kill()
         breakable.start()
     eventually(lambda: breakable.api.get("/v1/agent/members").json()[0]["Tags"]["cluster"], 10.0, "the server has announced its cluster")

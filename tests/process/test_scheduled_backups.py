@@ -1,7 +1,5 @@
 """Scheduled backups to S3, which is moto on loopback. ``admission/test_life.py`` restores a lost cluster from a directory."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

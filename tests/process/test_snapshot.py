@@ -1,7 +1,5 @@
 """Backup and restore with real processes: what was saved comes back on every server at one index, and who watches sees it."""
 
-from __future__ import annotations
-
 import gzip
 import os
 import threading

@@ -1,7 +1,5 @@
 """Any split of a node works: an edge process with dns and gateway only, which keeps nothing, over TCP."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

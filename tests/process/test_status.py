@@ -1,7 +1,5 @@
 """``rostra status`` on real processes: it names each one that is killed, and each forgotten step."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """How an agent ends: signals, and what its log says of it."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

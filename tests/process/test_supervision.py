@@ -1,7 +1,5 @@
 """The notifications to a service manager (systemd's protocol), by real processes and a socket of ours."""
 
-from __future__ import annotations
-
 import signal
 import socket
 import time

@@ -4,8 +4,6 @@ With ``TESTS_FULL_SIZE=1``, each trouble lasts a minute, and then all connection
 and pass while the watches are idle: the firewall's limit cannot be shortened.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """A default port that another process uses: nothing claims that it is open, and it opens once it is free."""
 
-from __future__ import annotations
-
 import json
 import socket
 from collections.abc import Iterator

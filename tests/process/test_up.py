@@ -1,7 +1,5 @@
 """``rostra up``: six processes or a cluster with one command, and none after it."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

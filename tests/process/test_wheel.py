@@ -1,7 +1,5 @@
 """The built wheel, alone in an empty environment: it runs, and its contracts are typed."""
 
-from __future__ import annotations
-
 import importlib.util
 import os
 import re

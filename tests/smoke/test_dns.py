@@ -1,7 +1,5 @@
 """DNS on a node in one process and in six: dnspython and ``dig``, over UDP and TCP."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The public gRPC listener on a node in one process and in six: a plain grpcio client, and one that knows nothing but reflection."""
 
-from __future__ import annotations
-
 import queue
 import threading
 from collections.abc import Iterator

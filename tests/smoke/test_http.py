@@ -1,7 +1,5 @@
 """The HTTP endpoints, on a node in one process and in six. Shapes are those of Consul 1.8.7."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """What ``rostra agent -dev`` says and does when it starts, and what it leaves alone."""
 
-from __future__ import annotations
-
 import json
 import re
 import uuid

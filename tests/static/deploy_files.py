@@ -1,7 +1,5 @@
 """Reads the files in ``deploy``."""
 
-from __future__ import annotations
-
 from functools import cache
 from pathlib import Path
 from typing import Any

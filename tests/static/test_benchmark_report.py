@@ -1,7 +1,5 @@
 """What benchmarks found, as rows, and the report that is made of them."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import importlib

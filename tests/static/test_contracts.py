@@ -1,7 +1,5 @@
 """Rules about the contracts: complete, and never broken for those who speak an earlier version."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

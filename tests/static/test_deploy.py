@@ -1,7 +1,5 @@
 """What ``deploy/`` says is taken by those who read it: systemd, Compose, and rostra's own command line. Nothing is run."""
 
-from __future__ import annotations
-
 import configparser
 import json
 import re

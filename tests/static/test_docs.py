@@ -1,7 +1,5 @@
 """The repository stands alone: what its pages and comments point to is in it. ``tests/process/test_pages.py`` runs the pages."""
 
-from __future__ import annotations
-
 import importlib
 import posixpath
 import re

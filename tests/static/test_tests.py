@@ -1,7 +1,5 @@
 """Rules about the tests themselves, which keep them independent of the machine's load (CONTRIBUTING.md, "Writing a test")."""
 
-from __future__ import annotations
-
 import ast
 import gc
 import re

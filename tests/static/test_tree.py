@@ -1,7 +1,5 @@
 """Rules about the tree itself (CONTRIBUTING.md, "Layout")."""
 
-from __future__ import annotations
-
 import ast
 import gc
 import re

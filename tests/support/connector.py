@@ -1,7 +1,5 @@
 """A ``rostra.common.rpc.channels.Connector`` for roles that run without an agent."""
 
-from __future__ import annotations
-
 from grpc import aio
 
 from rostra.common.rpc.channels import connect

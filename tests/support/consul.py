@@ -1,7 +1,5 @@
 """Starts a real Consul. rostra takes the same flags, so a comparison can start both in this way."""
 
-from __future__ import annotations
-
 import subprocess
 import tempfile
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """What a failing disk or an interrupted copy does to the content of a file."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 DAMAGES: dict[str, Callable[[bytes], bytes]] = {

@@ -1,7 +1,5 @@
 """Prepares a gossip core for a test or a benchmark."""
 
-from __future__ import annotations
-
 from rostra.gossip.core import Core
 
 

@@ -3,8 +3,6 @@
 Its login page has the fields ``login`` and ``password``, and one button. It takes any password, and asks for no consent.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

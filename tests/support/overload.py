@@ -1,7 +1,5 @@
 """Puts a write queue into overload without any load."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,8 +1,6 @@
 """Ports that are free and stay so: outside the range from which the system takes ports by itself, and of a block that is this process's
 alone, so that no test beside it takes one between its choice and its use, or while a process that had it is started again."""
 
-from __future__ import annotations
-
 import random
 import socket
 import threading

@@ -1,7 +1,5 @@
 """How much longer everything takes when more programs want the cores than there are cores."""
 
-from __future__ import annotations
-
 import os
 
 CORES = os.cpu_count() or 1

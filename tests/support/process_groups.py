@@ -1,7 +1,5 @@
 """Runs programs that fork, and leaves none of their children behind."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

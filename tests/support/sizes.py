@@ -1,7 +1,5 @@
 """The sizes of tests that repeat one scenario many times. CI has time only for the smaller ones."""
 
-from __future__ import annotations
-
 import os
 from typing import Final, TypeVar
 

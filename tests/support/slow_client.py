@@ -1,7 +1,5 @@
 """A client with a small receive buffer that reads only when the test requests it."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

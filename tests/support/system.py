@@ -1,7 +1,5 @@
 """What the system knows of a process: where it listens, what it writes to, whom it started."""
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 import os
@@ -68,7 +66,7 @@ def has_ended(pid: int) -> bool:
     """Whether a process runs no more; who should have taken note of its end may not have done so yet."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "Z"
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return True
 
 

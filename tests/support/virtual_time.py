@@ -7,8 +7,6 @@ loop manually, with ``skip``, ``pending_for`` and ``stopped_clock``.
 These clocks govern time slices too: a slice ends only if the test's time passes, however busy the machine is.
 """
 
-from __future__ import annotations
-
 import asyncio
 import selectors
 import time

@@ -1,7 +1,5 @@
 """Counts the wake-ups of gRPC that stay unread after a long turn of the event loop."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

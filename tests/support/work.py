@@ -1,7 +1,5 @@
 """Counts work. Unlike time, the count is the same on every machine and under every load."""
 
-from __future__ import annotations
-
 import gc
 import sys
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Names with several addresses, and proxies, for every part that connects to a name. Only the lookup of names is replaced."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import json

@@ -1,7 +1,5 @@
 """Cleanup leaves files that rostra did not create, even if their names are similar to its own."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from rostra.consensus.core.model import SnapshotMeta

@@ -1,7 +1,5 @@
 """The connections of botocore and of the exporter of traces are used again, but not after a pause."""
 
-from __future__ import annotations
-
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 

@@ -1,7 +1,5 @@
 """Writes on a connection that is already lost, under uvloop."""
 
-from __future__ import annotations
-
 import asyncio
 from socket import create_server
 from urllib.parse import urlsplit

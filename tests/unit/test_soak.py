@@ -1,7 +1,5 @@
 """The rule by which ``benchmarks/soak.py`` calls a process flat."""
 
-from __future__ import annotations
-
 import runpy
 from pathlib import Path
 

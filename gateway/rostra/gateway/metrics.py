@@ -1,8 +1,6 @@
 """The gateway's Prometheus metrics. Label values that every request needs are resolved once, here, so that counting a request costs only an
 addition."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from prometheus_client import Counter, Gauge

@@ -1,7 +1,5 @@
 """Generates the API description (OpenAPI 3.1) and the endpoint list at ``/`` and ``/v1/openapi.html`` from the route table."""
 
-from __future__ import annotations
-
 import asyncio
 import html
 import re

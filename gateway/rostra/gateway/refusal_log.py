@@ -3,8 +3,6 @@
 Some clients, such as Spring Cloud Consul 5, ignore the error. The agent log is then the only place that says why an instance is missing.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable, Mapping

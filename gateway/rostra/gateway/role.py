@@ -1,7 +1,5 @@
 """The gateway role: builds Consul's HTTP API from the views and the services of this node."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

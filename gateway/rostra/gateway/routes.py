@@ -3,8 +3,6 @@
 https://developer.hashicorp.com/consul/api-docs lists the endpoints.
 """
 
-from __future__ import annotations
-
 from importlib import import_module
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The gateway's settings. Defaults are Consul's if Consul has the setting; otherwise the field's docstring gives the reason."""
 
-from __future__ import annotations
-
 import msgspec
 
 from rostra.common.net.listening import DEFAULT_OWNERSHIP, Ownership

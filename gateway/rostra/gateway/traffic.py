@@ -3,8 +3,6 @@
 The HTTP listener calls ``Traffic.report`` about once a second. No timer is needed: an interval without a report had no requests.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from typing import Final

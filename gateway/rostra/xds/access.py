@@ -1,7 +1,5 @@
 """Access control for xDS. A client without a token uses the agent's DNS token, so it finds the same instances as DNS."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from rostra.common.access.caller import Caller

@@ -9,8 +9,6 @@ with the leader once since startup, nor while no server responds. A token that m
 empty list.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Mapping
@@ -219,7 +217,7 @@ class Assignments(Part):
                 return await reader.wait((topic,), lambda reading: self._state(key, topic, reading) != shared.seen, timeout_s=WAIT_S)
             except TokenUnchecked:
                 shared.endpoints, shared.seen = None, ()  # clients keep what they have, and new ones get nothing
-            except (Unavailable, Timeout, Busy):
+            except Unavailable, Timeout, Busy:
                 pass  # clients keep what they have
             except PermissionDenied as error:
                 if key.token:

@@ -1,7 +1,5 @@
 """The stream of one gRPC client."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterable, Set

@@ -6,8 +6,6 @@ the priorities. Anyone may register such an instance, so each instance is checke
 gRPC's round robin ignores the weights of endpoints, but not those of localities. So each zone and weight is a locality of its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from ipaddress import IPv6Address, ip_address
 from typing import Final

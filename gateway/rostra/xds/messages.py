@@ -5,8 +5,6 @@ Clients get these for every valid name, even if there is no such service. gRPC w
 and wait 15 s before it fails a call.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from google.protobuf.any_pb2 import Any

@@ -1,7 +1,5 @@
 """Metrics of xDS. The number of streams is in ``rostra_rpc_open_streams``."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from prometheus_client import Counter, Gauge

@@ -4,8 +4,6 @@ A name is the part of a DNS name before ``.service``, or the whole DNS name, so 
 strips a query (``?tag=v1``), so a tag can only be a prefix.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from rostra.dns.core.names import ServiceName, read_form

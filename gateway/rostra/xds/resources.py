@@ -1,7 +1,5 @@
 """The names of Envoy's method and resource types, and the endpoints of a name as a client gets them."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from google.protobuf.any_pb2 import Any

@@ -1,7 +1,5 @@
 """The streams of gRPC clients: Envoy's ``StreamAggregatedResources``."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterable, AsyncIterator
 
 import grpc

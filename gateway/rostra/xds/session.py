@@ -4,8 +4,6 @@ A client subscribes to names of a type. It acknowledges each response with a req
 rejects the response. The caller sends ``next_response()`` until it is None, each time something has changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Set
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Formats the banner that an agent prints at startup: its name, roles, addresses and encryption settings."""
 
-from __future__ import annotations
-
 import socket
 from typing import Final
 

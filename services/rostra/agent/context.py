@@ -4,8 +4,6 @@ A *part* is anything that the process starts, runs and stops. A *hint* is a chan
 detect a change without calling that service.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial

@@ -5,8 +5,6 @@ to the other ones as an *order* (``ProcessOrder``). After a leave, a server *dra
 before it stops.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -5,8 +5,6 @@ know whether the removal was committed. Only then does the server leave gossip. 
 take over.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -5,8 +5,6 @@ change: a Kubernetes volume belongs to root and to the group of the pod (``fsGro
 the mode of this directory: files in it have mode 0600, directories 0700.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import logging

@@ -1,7 +1,5 @@
 """Implements ``auto_reload_config``: polls the configuration files and certificates, and reloads when one has changed."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

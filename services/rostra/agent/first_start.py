@@ -5,8 +5,6 @@ That is normal, and should not be reported as a *trouble* (a persistent problem 
 *lag*, something that has been overdue for ``LAG_PATIENCE_S``, and a *measure* is a function that returns the current lag.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Coroutine, Mapping

@@ -3,8 +3,6 @@
 gRPC refuses connections silently, so this module counts the connections to the gRPC ports itself.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

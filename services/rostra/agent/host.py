@@ -4,8 +4,6 @@
 They come from ``/proc`` and ``/sys`` of Linux. A part that cannot be read is null, and ``Errors`` names it.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import socket
@@ -107,7 +105,7 @@ def _host_id() -> str:
     for path in _HOST_IDS:
         try:
             return str(uuid.UUID(Path(path).read_text().strip()))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             continue
     return ""
 

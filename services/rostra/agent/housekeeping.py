@@ -4,8 +4,6 @@ Waking up costs an idle process more than the work that follows. All code that o
 ``next_round``, and so runs in the same iteration of the event loop (docs/design/processes.md#housekeeping).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

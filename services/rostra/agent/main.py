@@ -6,8 +6,6 @@ process that belongs to no node.
 """
 # ruff: noqa: E402 - some settings must come before the imports
 
-from __future__ import annotations
-
 import os
 
 from rostra.common.environment import IMAGE_VARIABLE, initial_environment, set_own_variable

@@ -1,7 +1,5 @@
 """Detects whether the listening ports of this process are still open. It uses only system calls, and sends no packets."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -4,8 +4,6 @@ An unhandled error in one role stops the process, with one line that names the r
 has stopped. Here ``Role`` is the interface of every *part*: a service or a helper that the process starts, runs and stops.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import sys

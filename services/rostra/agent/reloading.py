@@ -4,8 +4,6 @@ Code that reads a reloadable setting registers a *selector*: a function that ret
 changes the result of a selector, so there is no list of keys to maintain.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Sequence

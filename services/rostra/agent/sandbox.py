@@ -3,8 +3,6 @@
 The warning is the trouble ``sandboxed``. A trouble is a persistent problem that ``rostra status`` shows.
 """
 
-from __future__ import annotations
-
 import mmap
 import os
 

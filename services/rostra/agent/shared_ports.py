@@ -5,8 +5,6 @@ processes thus share one accept queue and one datagram buffer, which survive whe
 directory can request the sockets; for all others, the port is simply in use.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

@@ -7,8 +7,6 @@ there is something to stop or reload. ``ignore_signals`` is called last, when on
 As long as child processes may be started, all handlers are functions rather than SIG_IGN, because a child would inherit SIG_IGN.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from typing import TYPE_CHECKING

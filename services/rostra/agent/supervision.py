@@ -8,8 +8,6 @@ have stayed closed for too long. ``STATUS=`` says whether the roles are serving.
 reading a large Raft log may block the event loop. Afterwards only the event loop sends them, so they stop if the loop hangs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -1,7 +1,5 @@
 """``enable_syslog``: sends the log to the machine's syslog too, in the format of RFC 3164."""
 
-from __future__ import annotations
-
 import logging
 import os
 import socket

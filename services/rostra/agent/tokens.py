@@ -5,8 +5,6 @@ in ``acl-tokens.json`` in the data directory, in Consul's format. As in Consul, 
 without the setting, it is neither read nor written. A process without a data directory keeps such tokens in memory.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

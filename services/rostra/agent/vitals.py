@@ -5,8 +5,6 @@ needs no knowledge of the cause, so it also detects faults that no other code an
 already have, and sends nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """An in-process HTTP API, without a port, for the configured watches of a process that does not run the gateway role."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 from collections.abc import Callable

@@ -4,8 +4,6 @@ No other module decides this. Calls to another process can carry the expected cl
 refuses them. The *addressee* is that recipient: a role and its node. An *upstream* is a catalog that the views can connect to.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import cast

@@ -4,8 +4,6 @@ One event loop can use only one CPU core. A worker is ``rostra agent -roles=dns`
 with its own views. A worker that exits is restarted. All workers exit with this process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -2,8 +2,6 @@
 registered without an agent, through a gateway *replica* (a gateway that belongs to no node). A *link* is another cluster that reads this
 one."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial

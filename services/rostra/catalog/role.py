@@ -7,8 +7,6 @@ read another. "Agentless" services are registered without an agent, on *virtual*
 says how fresh this server is.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

@@ -3,8 +3,6 @@
 The descriptions are derived from the tables that parse the command line.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Reads the web console's API (``/v1/console``) for ``rostra explain`` and ``rostra changes``, and parses and formats its times."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator, Mapping
@@ -85,7 +83,7 @@ def parse_since_ms(text: str) -> int:
     """Returns the time of ``-since``, in milliseconds since 1970."""
     try:
         return round(parse_time(text).astimezone().timestamp() * 1000)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise BadRequest(
             f'rostra changes: -since "{text}" is not a time; use a format such as 14:02 or 2026-12-18T14:02:07', field="since"
         ) from None

@@ -4,8 +4,6 @@ The files are parsed as the agent parses them. Unsupported fields are not reject
 this command, or may be Consul.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any

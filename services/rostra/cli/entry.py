@@ -3,8 +3,6 @@
 It imports almost nothing, so that a server process can install its signal handlers before the slow imports start.
 """
 
-from __future__ import annotations
-
 import gc
 import sys
 

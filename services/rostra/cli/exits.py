@@ -1,7 +1,5 @@
 """The exit codes of all commands. They match Consul's wherever Consul defines one."""
 
-from __future__ import annotations
-
 OK = 0
 FAILED = 1
 NO_MATCH = CHILD_FAILED = DENIED = DIFFERENT = UNHEALTHY = 2

@@ -1,7 +1,5 @@
 """File I/O for commands: writes output files safely, and reads the data that an ``@path`` or ``-`` argument refers to."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys
@@ -139,7 +137,7 @@ def json_of(text: str) -> Any:
     """Parses JSON that a person may have written. Raises ``ValueError`` with the position and the cause of a syntax error."""
     try:
         return json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         from rostra.common.text.document import plain_json  # imported only after an error, to keep startup fast
 
         return plain_json(text)

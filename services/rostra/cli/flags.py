@@ -7,8 +7,6 @@ Consul stops parsing flags at the first argument. Any command line that Consul a
 may also follow the arguments.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections import deque

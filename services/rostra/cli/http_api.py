@@ -4,8 +4,6 @@ It follows Consul's public pages "HTTP API Structure" and "Commands" (the enviro
 every client command imports it.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

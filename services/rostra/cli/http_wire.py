@@ -4,8 +4,6 @@ The standard library's client is not used because importing ``http.client``, whi
 30 of the 75 ms that ``rostra members`` would take in total.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator, Mapping
 from contextlib import suppress

@@ -7,8 +7,6 @@ its six roles, or all six as separate processes (``up``).
 runs the role, and alone it lists both uses. The exit codes are in ``rostra.cli.exits``; a missing command gives 127, as in Consul.
 """
 
-from __future__ import annotations
-
 import errno
 import importlib
 import io

@@ -7,8 +7,6 @@ Long lines are not wrapped here, so that they can be copied in one piece. Import
 used only for progress bars.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -3,8 +3,6 @@
 Synonyms take precedence over similar spelling, so that an attempt to read never leads to the suggestion of a command that writes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from difflib import SequenceMatcher
 from typing import Final

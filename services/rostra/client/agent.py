@@ -1,7 +1,5 @@
 """Services and checks of the agent's own node."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import Final

@@ -4,8 +4,6 @@ A value with one obvious meaning is converted: ``"10s"`` to seconds, text to byt
 else raises ``BadSetting``, which names the argument. A message never shows a value that could be a secret.
 """
 
-from __future__ import annotations
-
 import inspect
 import math
 import operator
@@ -69,7 +67,7 @@ def seconds(name: str, value: Any) -> float:
 def _whole_number(name: str, value: Any) -> int:
     try:
         return int(value) if isinstance(value, str) else operator.index(value)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise BadSetting(f"{name}: expected an integer, not {value!r:.60}") from None
 
 
@@ -111,7 +109,7 @@ def _status(name: str, value: Any) -> Any:
 def _mapping(convert_item: Convert, name: str, value: Any) -> Mapping[str, Any]:
     try:
         given = dict(value)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise _wrong_type(name, "a dictionary", value) from None
     converted = {key: item if item is None else convert_item(f"{name}[{key!r}]", item) for key, item in given.items()}
     return value if isinstance(value, Mapping) and converted == given else converted

@@ -1,7 +1,5 @@
 """Lists the nodes and the service names of the whole cluster."""
 
-from __future__ import annotations
-
 from rostra.client.arguments import checked
 from rostra.client.http import Http, path_of
 from rostra.client.values import Node

@@ -4,8 +4,6 @@ The instances of each service are cached, and a watch keeps the cache up to date
 blocking queries.
 """
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Collection, Sequence

@@ -4,8 +4,6 @@ Its components are imported by the first ``Client()``, not with this module: imp
 take.
 """
 
-from __future__ import annotations
-
 import math
 from types import TracebackType
 from typing import TYPE_CHECKING, Self, cast

@@ -1,8 +1,6 @@
 """One HTTP connection to an agent. Implements only the part of HTTP/1.1 (RFC 9112) that is needed to send whole requests and read whole
 responses."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys
@@ -50,7 +48,7 @@ class RawResponse:
         """Decodes the JSON body and returns ``parse(document)``. Raises ``BadAnswer`` if the body does not have the expected form."""
         try:
             return parse(json.loads(self.body))
-        except (LookupError, TypeError, ValueError, AttributeError):
+        except LookupError, TypeError, ValueError, AttributeError:
             raise BadAnswer(f"the response is not one of Consul's HTTP API responses: {self.body[:80]!r}") from None
 
     def each(self, parse: Callable[[Mapping[str, Any]], Value]) -> tuple[Value, ...]:

@@ -13,8 +13,6 @@ ClientError
     LockLost                the lock or the leadership was lost before it was released
 """
 
-from __future__ import annotations
-
 
 class ClientError(Exception):
     """Base class for all errors in this package."""

@@ -6,8 +6,6 @@ remove it from the parent's event loop, and end its TLS session.
 uWSGI forks without running Python's fork hooks. Therefore the client calls ``detect`` before it uses a connection or an event loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import os

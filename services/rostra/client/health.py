@@ -1,7 +1,5 @@
 """Healthy instances of services."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 from rostra.client.arguments import checked

@@ -8,8 +8,6 @@ kept of each key. A version with ``Restored`` came from a backup. It has its ind
 index again.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Generator, Iterable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta

@@ -4,8 +4,6 @@ A request is retried until its timeout if the connection is lost, or if the resp
 that must not be applied twice (``is_repeatable=False``) is retried only if the agent cannot have applied it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

@@ -11,8 +11,6 @@ request keeps its ``Host``, so that cookies, redirects and certificates belong t
 ``rostra.client.httpx2`` runs this same source. Each of the two modules needs only its own library.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import ssl

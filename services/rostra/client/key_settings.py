@@ -3,8 +3,6 @@
 A watch keeps each prefix up to date. If the token loses the permission to read a key, the key keeps its last value.
 """
 
-from __future__ import annotations
-
 import logging
 import posixpath
 from collections.abc import Mapping

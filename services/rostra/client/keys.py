@@ -1,7 +1,5 @@
 """``client.keys``: reads, writes, watches and rolls back keys in the KV store."""
 
-from __future__ import annotations
-
 import json
 import logging
 from collections.abc import AsyncIterator

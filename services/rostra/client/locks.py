@@ -13,8 +13,6 @@ A caller that abandons an acquisition first waits for the response to any write 
 and destroying the session would start a lock delay.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -1,7 +1,5 @@
 """A pool of keep-alive connections to the agent. A pool belongs to one event loop."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager

@@ -4,8 +4,6 @@ A forked child starts its own loop at its first call. Where background threads m
 threads enabled), the loop stops when its last user is done.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

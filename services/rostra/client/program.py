@@ -1,8 +1,6 @@
 """The values that describe an application which registers itself over gRPC, without an agent. ``rostra.client.stream`` exports these
 names."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

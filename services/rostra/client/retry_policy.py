@@ -4,8 +4,6 @@
 sending.
 """
 
-from __future__ import annotations
-
 import random
 import re
 import time

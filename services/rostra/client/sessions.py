@@ -1,8 +1,6 @@
 """Creates, renews and destroys sessions, which hold locks. Users of ``client.lock`` do not need this module, because a lock manages its own
 session."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 

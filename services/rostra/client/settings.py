@@ -4,8 +4,6 @@ They come from the arguments of ``Client`` or the flags of a CLI command, and ot
 (``CONSUL_HTTP_ADDR`` and so on). Every command imports this module, so it imports nothing slow, not even ``typing``.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import sys

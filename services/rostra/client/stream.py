@@ -9,8 +9,6 @@ application dies, it is removed after the ``grace`` period, or up to a third of 
 This module needs grpcio and protobuf, which are imported with the first registration.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

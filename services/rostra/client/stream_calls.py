@@ -5,8 +5,6 @@ A ``Program`` is the application's whole state: its node, its service, the resul
 stays registered without a connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

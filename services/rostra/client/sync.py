@@ -12,8 +12,6 @@ Each method is declared in one line: the descriptor ``Blocking`` copies the sign
 generated module would need more code, which could become outdated.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from contextlib import suppress
 from dataclasses import replace

@@ -6,8 +6,6 @@ database query. A real OS thread is no solution: it would share gevent's locks w
 could hang on them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

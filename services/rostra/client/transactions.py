@@ -1,7 +1,5 @@
 """Splits KV writes into batches that each fit into one ``/v1/txn`` request."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64encode
 from collections.abc import Iterable, Iterator

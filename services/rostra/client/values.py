@@ -3,8 +3,6 @@
 ``from_json`` and ``to_json`` convert from and to the JSON of Consul's API. Instances and entries can be compared, and kept in sets.
 """
 
-from __future__ import annotations
-
 from binascii import a2b_base64
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

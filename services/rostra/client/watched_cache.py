@@ -4,8 +4,6 @@ Each ``WatchedValue`` runs one watch (a loop of blocking queries) that keeps its
 servers are unreachable, callers get the last known value.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -4,8 +4,6 @@ After an error, the next query has no index, because a different or restarted ag
 backwards. If an agent responds immediately although nothing has changed, the queries back off.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

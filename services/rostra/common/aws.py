@@ -1,7 +1,5 @@
 """Helpers for the modules that call AWS through botocore."""
 
-from __future__ import annotations
-
 import os
 from typing import Any
 

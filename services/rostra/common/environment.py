@@ -1,7 +1,5 @@
 """Tracks the environment variables that the agent sets for its own libraries, so that child processes do not inherit them."""
 
-from __future__ import annotations
-
 import os
 from typing import Final
 

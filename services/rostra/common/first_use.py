@@ -4,8 +4,6 @@ Such an import can fail: the process may be out of file descriptors, or the pack
 gets ``Unavailable``, and the next use tries again.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Iterator

@@ -9,8 +9,6 @@ The shared page is an anonymous file, so a stalled disk cannot block its owner. 
 owner's process, together with a pipe that closes when the owner exits.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

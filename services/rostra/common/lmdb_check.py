@@ -9,8 +9,6 @@ operator, or the kernel for lack of memory), the agent logs a warning and contin
 ``python -m rostra.common.lmdb_check FILE`` checks a file that has one table. The Raft log has its own checker module.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

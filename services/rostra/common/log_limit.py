@@ -1,7 +1,5 @@
 """Limits log lines that clients can cause."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Hashable
 from typing import Final

@@ -1,7 +1,5 @@
 """Parses a private key in PEM."""
 
-from __future__ import annotations
-
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 

@@ -6,8 +6,6 @@ The soft limit, usually 1024, protects programs that use select(2). rostra does 
 limit, as Go programs do.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import resource

@@ -1,7 +1,5 @@
 """Hides the differences between Linux and macOS (docs/reference/macos.md). Client commands also import this module on Windows."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -4,8 +4,6 @@
 Until then the port is reported as a trouble, a persistent problem that ``rostra status`` shows.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """Determines the width of the terminal."""
 
-from __future__ import annotations
-
 import os
 import sys
 
@@ -12,6 +10,6 @@ def width(otherwise: int) -> int:
     """Returns the width of the terminal on standard output. Returns ``otherwise`` if the output is a file or a pipe."""
     try:
         columns = os.get_terminal_size(sys.stdout.fileno()).columns
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return otherwise
     return max(columns, WIDTH_MIN) if columns else otherwise  # a terminal that does not know its size reports 0

@@ -3,8 +3,6 @@
 Its settings also have old names. The new name wins if both are set, as in Consul 1.8.
 """
 
-from __future__ import annotations
-
 from ipaddress import ip_address
 
 from rostra.config.keys import SETTINGS

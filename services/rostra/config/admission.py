@@ -12,8 +12,6 @@ the *credentials* (its stored identity) in its data directory apply with or with
 value. ``Diagnostics`` collects warnings, and *problems*, which prevent the start.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping, Sequence

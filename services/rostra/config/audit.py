@@ -1,8 +1,6 @@
 """Validates the ``audit`` block, which has the form of Consul Enterprise's
 (https://developer.hashicorp.com/consul/docs/reference/agent/configuration-file/log#audit)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

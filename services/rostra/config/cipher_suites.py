@@ -1,7 +1,5 @@
 """Reads ``tls_cipher_suites``. Consul uses the IANA names of the TLS 1.2 suites; OpenSSL and gRPC use shorter ones."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

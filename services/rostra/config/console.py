@@ -1,7 +1,5 @@
 """Validates the web console's settings: the ``ui_config`` block and its old names."""
 
-from __future__ import annotations
-
 import re
 
 from rostra.config.keys import SETTINGS

@@ -1,8 +1,6 @@
 """Reads services and checks from configuration files and checks their fields, types and kinds. The results are plain dictionaries with
 Consul's snake_case keys and durations as text. The local role registers them."""
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Prints the effective configuration: as text, one line for each setting with its origin, or as JSON. Secrets are masked."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from typing import Any

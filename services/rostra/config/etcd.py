@@ -5,8 +5,6 @@ value. ``Diagnostics`` collects warnings, and *problems*, which prevent the star
 invalid, and ``is_partial`` means that a file could not be read; both suppress follow-up messages.
 """
 
-from __future__ import annotations
-
 from ipaddress import ip_address
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Reads configuration files and directories, in ascending order of precedence, and the fragments of ``-hcl``."""
 
-from __future__ import annotations
-
 import functools
 import os
 import stat

@@ -2,8 +2,6 @@
 ``-flag=value``, with one dash or two. A bool has a value only after ``=``. The flags end at ``--`` or at the first argument that is not a
 flag; the agent accepts no further arguments."""
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Mapping, Sequence

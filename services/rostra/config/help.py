@@ -4,8 +4,6 @@
 last. ``rostra ROLE -h`` lists the flags that the role uses, starting with those that connect it to the other roles.
 """
 
-from __future__ import annotations
-
 import textwrap
 from fnmatch import fnmatchcase
 from typing import Final

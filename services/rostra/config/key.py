@@ -4,8 +4,6 @@ The rows are in ``rows/``, one module for each group; ``keys`` joins them. A row
 parsing, validation, merging, help and the effective configuration exists only once.
 """
 
-from __future__ import annotations
-
 import enum
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The table of all flags, environment variables and configuration keys of Consul and rostra, in the groups of the help text."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

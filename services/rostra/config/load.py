@@ -5,8 +5,6 @@ file, variable or flag has set, and ``derive`` sets a computed value. ``Diagnost
 start.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from copy import copy
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Merges the values of all sources: lists append, maps merge, all other values replace earlier ones."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Sequence
 

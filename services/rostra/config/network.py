@@ -6,8 +6,6 @@ value. ``Diagnostics`` collects warnings, and *problems*, which prevent the star
 invalid, and ``is_partial`` means that a file could not be read; both suppress follow-up messages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from ipaddress import ip_address, ip_network

@@ -1,8 +1,6 @@
 """Checks a configuration for all the processes that will read it: one agent, or the five services (``SERVICES``) that each run as a
 separate process."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 

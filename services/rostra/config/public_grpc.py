@@ -6,8 +6,6 @@ Consul opens its gRPC port only on request. So a file that was written for Consu
 value. ``Diagnostics`` collects warnings, and *problems*, which prevent the start.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from ipaddress import ip_address
 from typing import Final

@@ -1,7 +1,5 @@
 """Values from all sources before the merge, with their origins, and the problems and warnings found while reading."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from msgspec import Struct, field

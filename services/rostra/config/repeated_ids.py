@@ -1,7 +1,5 @@
 """Handles services and checks that the configuration defines more than once with the same ID."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

@@ -5,8 +5,6 @@ the servers that ``-servers`` names (docs/design/processes.md).
 value. ``Diagnostics`` collects warnings, and *problems*, which prevent the start.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from functools import cache

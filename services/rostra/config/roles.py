@@ -7,8 +7,6 @@ invalid. ``role`` is the role of a single-role process (``rostra ROLE``), or Non
 belongs to no node, and connects to the servers in ``-servers``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from rostra.config.merged import Merged

@@ -7,8 +7,6 @@ the settings already reported as invalid, and ``is_partial`` means that a file c
 The setting ``servers`` makes the process a *replica*: it runs only dns or the gateway, and belongs to no node.
 """
 
-from __future__ import annotations
-
 import re
 import uuid
 

@@ -6,8 +6,6 @@ secure cluster. "Authority" in a name means CA. Durations are in seconds; their 
 support have their default here.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -7,8 +7,6 @@ This module opens no files: ``rostra.agent.tls`` checks the certificates at star
 value. ``Diagnostics`` collects warnings, and *problems*, which prevent the start. "Authority" in a name means CA.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 

@@ -7,8 +7,6 @@ A ``Key`` is the setting's row in the settings table. Its ``kind`` is the type o
 negative values stand for. ``Kind.TARGETS`` are addresses of other roles: ``host[:port]`` or ``unix:PATH``.
 """
 
-from __future__ import annotations
-
 import base64
 import ipaddress
 import re
@@ -70,7 +68,7 @@ def address_family(text: str) -> socket.AddressFamily | None:
     for family in (socket.AF_INET, socket.AF_INET6):
         try:
             socket.inet_pton(family, text)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             continue
         return family
     return None

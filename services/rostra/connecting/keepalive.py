@@ -1,8 +1,6 @@
 """TCP keepalive for idle connections, so that firewalls keep their state and dead connections are closed
 (docs/design/connecting.md#idle-connections)."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import suppress
 from time import monotonic

@@ -1,8 +1,6 @@
 """The rules of Happy Eyeballs (RFC 8305) that ``streams`` and ``blocking`` share: the order and timing of connection attempts, and which
 failure is reported. No I/O."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Iterable, Sequence
 from itertools import zip_longest

@@ -4,8 +4,6 @@ When that timer expires, gRPC cancels the calls without checking that the server
 server, the process crashes with SIGSEGV (grpcio 1.86). Servers that use threads are not affected.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncIterator

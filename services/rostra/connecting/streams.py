@@ -1,8 +1,6 @@
 """Opens a TCP connection to a host name with asyncio, by trying its addresses in parallel (Happy Eyeballs, RFC 8305). The caller sets the
 timeout."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -4,8 +4,6 @@ This is a plain socket, not asyncio's datagram endpoint. It is as fast (measured
 from the right one, which clients require (RFC 2181 section 4.1).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

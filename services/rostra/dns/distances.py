@@ -1,7 +1,5 @@
 """Keeps the distances to other nodes up to date, for answers that give the nearest instances first."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Mapping

@@ -2,8 +2,6 @@
 ``Ports`` opens the listening sockets, and may share them with another DNS process, so that one process can replace the other without losing
 queries."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -4,8 +4,6 @@ This module reads the views, and the module ``explanations`` finds the reason fo
 uses, read with the agent's DNS token, and the one that the caller's token may see.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress

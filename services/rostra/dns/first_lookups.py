@@ -4,8 +4,6 @@ Without preloading, the first lookups of a name are sent to the catalog, and so 
 client may get the response to a write before the change reaches that view. So these first lookups wait for a read barrier.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

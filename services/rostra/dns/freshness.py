@@ -4,8 +4,6 @@ An *epoch* is a period in which no view has changed, so that a cached response n
 which says how recently it has heard from the leader.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Parses and resolves a DNS name for ``rostra explain``, with the same code that serves queries on the DNS port."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import dnslib

@@ -1,7 +1,5 @@
 """Metrics of the DNS role. Responses are counted in plain lists that a collector reads, because that is the cheapest way."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Executes prepared queries for DNS lookups of ``NAME.query``."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final
@@ -72,7 +70,7 @@ class QueryRunner:
                     result = await self._queries.of(datacenter).execute(
                         query, options, source=origin, without_outputs=True, timeout_s=EXECUTION_S
                     )
-        except (NotFound, BadRequest):  # the catalog refuses names that no query can have, and the ID of a template
+        except NotFound, BadRequest:  # the catalog refuses names that no query can have, and the ID of a template
             return None
         except TimeoutError:
             raise Timeout("the prepared query timed out") from None

@@ -1,7 +1,5 @@
 """Logs each question and its result at level DEBUG, as Consul's agent does."""
 
-from __future__ import annotations
-
 import logging
 
 from dnslib import QTYPE, RCODE, DNSBuffer, DNSError, DNSHeader, DNSQuestion

@@ -5,8 +5,6 @@ other half get an empty response with the truncation flag (TC). A real client in
 be forged.
 """
 
-from __future__ import annotations
-
 import enum
 import socket
 from typing import Final

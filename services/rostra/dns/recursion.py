@@ -1,7 +1,5 @@
 """The interface through which the DNS responder forwards names to upstream resolvers (recursors), and a null implementation."""
 
-from __future__ import annotations
-
 import random
 from typing import Protocol
 

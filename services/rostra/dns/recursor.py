@@ -7,8 +7,6 @@ An ``OutsideName`` is the query to forward: the name (``labels``), the client's 
 (``answer``), and the largest response that the client accepts (``size``).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

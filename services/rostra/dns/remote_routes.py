@@ -1,8 +1,6 @@
 """Remembers which DNS queries are for another datacenter, so that a repeated query reaches that datacenter's response cache without being
 parsed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, Generic, TypeVar
 

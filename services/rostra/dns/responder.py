@@ -15,8 +15,6 @@ wait for a read barrier (``first_lookups``); after them, the name is *popular*. 
 *peek* is to get a view only if this process already has it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -1,7 +1,5 @@
 """The DNS role: connects the reader of views, the responder, the sockets and the gRPC servicer."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Mapping

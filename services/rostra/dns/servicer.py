@@ -1,7 +1,5 @@
 """Implements the gRPC DnsService, which serves DNS queries like the DNS port does, and explains which instances the answers contain."""
 
-from __future__ import annotations
-
 from ipaddress import ip_address
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ An upstream gets another slot only while it holds fewer than are still free. So 
 take a third each. The rest remain for the names of this datacenter and for the upstreams that respond.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import time

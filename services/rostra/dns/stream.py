@@ -1,8 +1,6 @@
 """Serves DNS over TCP and TLS. Each message is preceded by its length (RFC 1035 section 4.2.2). A connection can have many queries in
 flight; their responses are sent as soon as they are ready, in any order (RFC 7766 section 6.2.1.1)."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from typing import Final, cast

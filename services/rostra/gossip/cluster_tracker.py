@@ -9,8 +9,6 @@ cluster from a backup, or an alive server was formerly in its cluster or *takes 
 their cluster in ``SUCCEEDS_TAG``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -9,8 +9,6 @@ An *exchange* is a TCP stream that this member opens. A *push-pull* is an exchan
 conflicts, in which two processes use one member name. This member is *displaced* while others know such a second process under its name.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections import Counter

@@ -1,8 +1,6 @@
 """Finds and joins a gossip pool at startup: first through the configured addresses, then through the peers remembered from the last run.
 Later, joins the configured addresses again whenever no server is alive."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -4,8 +4,6 @@ The core needs no lock: all its methods are called on the one event loop, never 
 Their only queue is the buffer of the socket, which is bounded and drops datagrams when it is full.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import os

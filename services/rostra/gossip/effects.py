@@ -1,7 +1,5 @@
 """The effects that the I/O-free gossip core returns for its driver to perform: events, datagrams and streams."""
 
-from __future__ import annotations
-
 import enum
 from typing import NamedTuple, TypeAlias
 

@@ -1,7 +1,5 @@
 """Publishes items to readers of different speeds. Each reader has a bounded queue and gets an error if it falls too far behind."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator

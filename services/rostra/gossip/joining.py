@@ -1,7 +1,5 @@
 """Parses and resolves the addresses for joining a gossip pool, and retries a join until it succeeds."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

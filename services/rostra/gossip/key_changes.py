@@ -1,7 +1,5 @@
 """Stores each change of a pool's keyring before the change takes effect. A change that cannot be stored fails and has no effect."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Sequence

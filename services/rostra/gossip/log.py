@@ -1,7 +1,5 @@
 """The log lines of a pool: one for each event that an operator needs to know about, at a limited rate."""
 
-from __future__ import annotations
-
 import logging
 from typing import Final
 

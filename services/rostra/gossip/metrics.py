@@ -1,7 +1,5 @@
 """Metrics of gossip under Consul's names. The counters are sums over both pools."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from rostra.common.model.members import MemberChange, MemberChangeKind

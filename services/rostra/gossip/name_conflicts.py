@@ -3,8 +3,6 @@
 The affected node reports it, and so do the servers, because that node may run an older version.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from rostra.common.model.servers import ROLE_TAG, SERVER_ROLE

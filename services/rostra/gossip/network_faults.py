@@ -1,8 +1,6 @@
 """Detects network faults of this machine that gossip survives and that would therefore go unnoticed: blocked UDP, and the loss of the
 advertised address. They are reported as persistent problems (troubles) in ``rostra status``."""
 
-from __future__ import annotations
-
 import errno
 import ipaddress
 import math

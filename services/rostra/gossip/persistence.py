@@ -1,8 +1,6 @@
 """Decides when the files of a gossip pool (its keyring and its known peers) are read and written, and handles failures. ``storage`` defines
 their content."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Sequence

@@ -7,8 +7,6 @@ gone by naming their cluster in a tag; they then switch to its cluster. Gossip k
 they never travel in gossip. The *known peers* are what is stored on disk about the pool, for the next run.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

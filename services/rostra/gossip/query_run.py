@@ -1,7 +1,5 @@
 """Collects the responses to one Serf query that this member has sent, and adds up the responses to a keyring query."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Collection, Mapping

@@ -4,8 +4,6 @@ The operations are sent to a server's catalog, which authorizes them with the cu
 servers.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final

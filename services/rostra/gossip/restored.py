@@ -6,8 +6,6 @@ s more. Both waits are pointless for servers that have lost their quorum and who
 them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The gossip role: GossipService, the LAN pool and, on servers, the WAN pool."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

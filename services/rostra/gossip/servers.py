@@ -4,8 +4,6 @@
 Only members with rostra's tags count as servers. A Consul server in the pool is treated like any other member.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

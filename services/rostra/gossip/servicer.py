@@ -7,8 +7,6 @@ has missed changes. Gossip keys are *private* or *replicated* if they are stored
 through gossip.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, Protocol

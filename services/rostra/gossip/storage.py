@@ -4,8 +4,6 @@ Files are replaced as a whole and atomically. An unreadable peers file is treate
 error, because without it this member would send unencrypted packets or could not communicate.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import threading
@@ -74,7 +72,7 @@ class PoolStorage:
     def load_peers(self) -> KnownPeers:
         try:
             content = msgspec.json.decode(self._peers_file.read_bytes(), type=_PeersFile)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return KnownPeers()
         except (OSError, ValueError, msgspec.DecodeError) as error:
             advice = "if this agent does not find its cluster, run rostra join with the address of a member"

@@ -1,7 +1,5 @@
 """The UDP and TCP sockets of one pool, on the same address and port. Passes bytes on without decoding them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket
@@ -87,7 +85,7 @@ class PacketSocket(asyncio.DatagramProtocol):
                 self._transport.sendto(data, (f"::ffff:{host}", port))  # an IPv6 socket on :: reaches IPv4 addresses in this form
             else:
                 self._transport.sendto(data, (host, port))
-        except (OSError, ValueError):  # uvloop raises ValueError for an address family that the socket does not support
+        except OSError, ValueError:  # uvloop raises ValueError for an address family that the socket does not support
             self._counters["send_errors"] += 1
 
     def close(self) -> None:

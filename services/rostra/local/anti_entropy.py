@@ -10,8 +10,6 @@ node. *Built-in* services (``own_services``) are the agent's own, such as ``cons
 further services.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice, takewhile
 from typing import Final

@@ -7,8 +7,6 @@ All pending changes are written together, with one fsync, in a separate thread. 
 refused change has no effect, and the records for the disk are known before the state itself changes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Mapping, Set
 from contextlib import suppress

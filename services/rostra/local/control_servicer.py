@@ -1,7 +1,5 @@
 """The methods of AgentService that describe and control the node. They need no state of the local role."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Mapping, Sequence
 from typing import Any, Protocol

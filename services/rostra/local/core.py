@@ -11,8 +11,6 @@ changes nothing. ``take_changes`` returns the keys of what changed, for the sync
 (``runs``). Registrations are stored on disk; current statuses and outputs are not.
 """
 
-from __future__ import annotations
-
 import copy
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -5,8 +5,6 @@ service whose token was deleted first could never be removed (https://github.com
 otherwise its failure would not reach the catalog.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 

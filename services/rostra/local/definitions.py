@@ -1,8 +1,6 @@
 """Converts services and checks from configuration files. ``rostra.config`` passes them as dictionaries with Consul's snake_case
 keys."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 

@@ -2,8 +2,6 @@
 the check runner and to the catalog sync (``Push``). A *key* names one service or check. A *source*, such as Docker, defines services
 besides those of the files and the API. An *early run* is a run of a check before its regular time."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

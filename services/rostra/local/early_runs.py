@@ -1,8 +1,6 @@
 """A check schedule that can run checks early, before their regular time. It limits the concurrent early runs, so that they do not make each
 other fail. Does no I/O."""
 
-from __future__ import annotations
-
 import math
 import random
 from typing import Final

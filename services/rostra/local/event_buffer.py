@@ -1,7 +1,5 @@
 """The last user events of this node, in order of arrival. Sans-I/O."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from typing import Final

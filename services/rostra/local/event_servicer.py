@@ -1,7 +1,5 @@
 """EventService: converts between proto and domain types."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Any
 

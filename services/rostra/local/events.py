@@ -1,8 +1,6 @@
 """Receives user events from gossip, keeps those that are for this node, and wakes their readers. They are gone after a restart, as in
 Consul."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -3,8 +3,6 @@
 A refusal that persists becomes a *trouble*: a problem that ``rostra status`` shows.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 from collections.abc import Callable

@@ -5,8 +5,6 @@ The leader holds such a request (an *order*), and announces it by gossip. The an
 So this node fetches the order from the servers, which have authorized the caller.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from functools import partial

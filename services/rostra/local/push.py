@@ -6,8 +6,6 @@ comparison* compares all local entries with the catalog's. ``reader.contact`` is
 known. ``acting_for`` sets the ACL token of the calls in its block.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -223,7 +221,7 @@ class Push:
                 view = await self._read_node()
         except PermissionDenied:
             return
-        except (RostraError, TimeoutError):
+        except RostraError, TimeoutError:
             self.compare_soon()
             return
         for key in keys:

@@ -1,7 +1,5 @@
 """One service and one check of this node: the registration and the current state. Both are immutable values."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

@@ -5,8 +5,6 @@ check's instances are removed from the catalog. ``describe_refusal`` explains a 
 one check.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterable, Mapping
 from typing import Final

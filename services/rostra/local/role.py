@@ -1,8 +1,6 @@
 """Builds and runs the local role: this node's services and checks, their sync to the catalog, user events, and the gRPC services for
 them."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Mapping, Sequence

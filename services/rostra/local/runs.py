@@ -1,8 +1,6 @@
 """Runs the checks, each in a task of its own, so that a slow or hanging check delays no other. An *alias* is a check that mirrors the
 health of another service or node, its *target*. A target on another node is watched in the catalog."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

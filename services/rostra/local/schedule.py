@@ -4,8 +4,6 @@ The first run is at a random time within the interval, so that checks registered
 one interval after the *end* of the last. So a check never runs twice at the same time, and a slow check delays only itself.
 """
 
-from __future__ import annotations
-
 import heapq
 import random
 

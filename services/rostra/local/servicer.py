@@ -1,8 +1,6 @@
 """Implements the gRPC AgentService, through which clients register this node's services and checks. It converts between proto and domain
 types."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Any

@@ -1,7 +1,5 @@
 """Maps entries of the catalog to registered IDs. The catalog ignores the case of IDs, the agent does not, as in Consul."""
 
-from __future__ import annotations
-
 
 def catalog_key(key: str) -> str:
     """Returns the catalog's form of a key (``node_service_key``, ``node_check_key``), which is equal for IDs that differ only in case."""

@@ -11,8 +11,6 @@ next one is tried. After any other failed write or fsync, every change is refuse
 without a further error (fsyncgate, 2018).
 """
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import logging

@@ -1,7 +1,5 @@
 """Lets requests that changed a service or check of this node wait until the catalog has the change. A *key* names one such entry."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Iterable
 

@@ -7,8 +7,6 @@ Creating and renaming a file costs more than all the rest of a heartbeat. So a s
 spaces. A crash of the process cannot tear a single write within one page.
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
 import os

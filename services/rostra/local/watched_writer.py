@@ -1,8 +1,6 @@
 """Wraps the local role's writes to the catalog, and detects when a refused write should be retried because its token's permissions have
 changed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final

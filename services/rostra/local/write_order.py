@@ -11,8 +11,6 @@ catalog does not have with the same owner and an equally bad or worse status. Du
 have to wait for them.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 

@@ -13,8 +13,6 @@
 Tests use the types ``Agent``, ``Cluster`` and ``StartCluster`` for their annotations.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:

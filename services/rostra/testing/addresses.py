@@ -4,8 +4,6 @@ Each agent gets its own loopback address. So the default ports are free, and an 
 does not reach the next one. If the machine lacks these addresses, as macOS does, each agent gets its own ports instead.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import random
 import socket

@@ -1,7 +1,5 @@
 """An agent process for a test: starts and stops it, calls its HTTP API, and injects faults."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

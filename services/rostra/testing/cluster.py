@@ -1,7 +1,5 @@
 """A cluster of agents for a test, with a network that the test can partition."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence

@@ -10,8 +10,6 @@ The agent reads commands from standard input, which is a socket. Each is one JSO
 Only this module changes how an agent runs; the product has no switch for it that could be set by mistake.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

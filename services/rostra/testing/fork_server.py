@@ -7,8 +7,6 @@ When the other end of a status socket is closed, that agent is killed. When the 
 kernel closes both when the test process exits for any reason.
 """
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import json

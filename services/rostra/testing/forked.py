@@ -1,7 +1,5 @@
 """Starts agents through a fork server. An agent is used like a ``subprocess.Popen``."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -55,7 +53,7 @@ class Forked:
         self._lock = threading.Lock()
         try:
             self.pid = int(status.recv(_NUMBER_MAX))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             status.close()
             raise OSError("the process that starts agents has ended") from None
 

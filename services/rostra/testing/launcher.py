@@ -1,7 +1,5 @@
 """Starts the agents of one test run."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

@@ -1,7 +1,5 @@
 """The pytest plugin: fixtures with agents for tests. pytest loads it in every run, so it imports nothing until a test requests an agent."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack
 from typing import TYPE_CHECKING

@@ -5,8 +5,6 @@ modified in place. The client has no hook for that, because only tests need it. 
 collector, and changes their private attributes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import gc

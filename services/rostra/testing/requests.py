@@ -1,7 +1,5 @@
 """Requests to the HTTP API of an agent, one connection each."""
 
-from __future__ import annotations
-
 import http.client
 import json
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ failed test.
 This plugin is registered when a test first requests an agent, so a run without agents does not pay for it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Final

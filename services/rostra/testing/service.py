@@ -1,7 +1,5 @@
 """An instance of a service whose health the test controls."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time

@@ -1,7 +1,5 @@
 """Starts each agent in a new interpreter. This replaces the fork server on macOS, whose system libraries are unsafe after a fork."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """Tracks the log index that a catalog, or a copy of its data, has applied, and lets tasks wait for a higher one."""
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 import itertools

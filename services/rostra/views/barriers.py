@@ -12,8 +12,6 @@ This module has no clock and does no I/O: the caller passes ``now``, sends the b
 requests of a batch share one future.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator, Sequence
 from typing import Generic, TypeVar

@@ -31,8 +31,6 @@ Views are shared and change in place. Use a ``Reading`` before the next await, a
 updating a view when it releases the topic (after ten idle minutes, or if more topics than the limit are in use).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math
@@ -557,7 +555,7 @@ class Hub:
                     while self._watch_driver.applied.index < index:
                         if (await asyncio.shield(self.barrier(Consistency.DEFAULT))).index < index:
                             return False  # the index belongs to another log, as after an ACL write that went to the primary datacenter
-            except (TimeoutError, RostraError):
+            except TimeoutError, RostraError:
                 return False
         return True
 

@@ -1,7 +1,5 @@
 """Decides when a ``WatchKeys`` stream sends a progress message, which shows an idle client that it has missed no change."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from contextlib import suppress

@@ -3,8 +3,6 @@
 The hub keeps this process's copies (views) of parts of the catalog (topics), and receives their changes from one server.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

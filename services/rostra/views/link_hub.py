@@ -5,8 +5,6 @@ the link. The link's policies at the provider decide what the token sees. The *d
 responds; ``KEEP`` uses the last known ones.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Sequence
@@ -106,7 +104,7 @@ class LinkCallers(Callers):
         self._require_link_permission(await self._home.callers.permissions(secret))
         try:
             return await self._look_up(secret)
-        except (TokenUnchecked, TimeoutError):
+        except TokenUnchecked, TimeoutError:
             raise NoPath.of_link(self._name, self._close_reason or "is down") from None
         except UnknownToken:
             # The server may have seen a change of the token before this process did.

@@ -1,7 +1,5 @@
 """Metrics of the hub, which keeps this process's copies (views) of catalog data. A process has one hub, so they have no label for it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from prometheus_client import Counter, Gauge

@@ -4,8 +4,6 @@ A view is this process's copy of a part of the catalog. Most names that are read
 a list of entries, without the indexes and caches of a full ``View``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Sequence
 from typing import Final, TypeVar
 

@@ -2,8 +2,6 @@
 (docs/design/dns.md#preloading). The hub normally *releases* (unsubscribes) a view that is not in use; *pinning* its subscription prevents
 that. A *round* is one pass that subscribes to whatever is missing."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Mapping, Sequence

@@ -5,8 +5,6 @@ up to date. A *barrier* is the leader's confirmation that the views miss no ackn
 for a leader. A *one-shot read* fetches one service or node without subscribing to it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from typing import Protocol, TypeAlias

@@ -7,8 +7,6 @@ request ID. ``NEVER`` forbids a retry after an attempt that may have been applie
 severe than ``BEHIND`` (the heartbeats show a fault).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

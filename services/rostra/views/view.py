@@ -11,8 +11,6 @@ Views for tokens that see the same entries share their content. The content is c
 a view never has an entry that was not sent for it.
 """
 
-from __future__ import annotations
-
 import itertools
 from bisect import bisect_left, insort
 from collections.abc import Callable, Hashable, Iterable, Sequence

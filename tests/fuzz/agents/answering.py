@@ -1,8 +1,6 @@
 """What agents ask of others: health-check targets, a Docker engine, a recursor and a server of the cluster that answer with odd
 or changed bytes."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import socketserver

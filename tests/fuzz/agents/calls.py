@@ -1,7 +1,5 @@
 """gRPC: calls of every method with well-formed messages of odd values, with changed bytes, streams that end early, and broken frames."""
 
-from __future__ import annotations
-
 import importlib
 import pkgutil
 import random

@@ -1,7 +1,5 @@
 """Gossip: what real peers sent, messages of our own with odd values, and both with changed bytes."""
 
-from __future__ import annotations
-
 import random
 import struct
 import uuid

@@ -1,7 +1,5 @@
 """HTTP: requests as clients make them from the API's own description, with odd values, heads and ends, and with changed bytes."""
 
-from __future__ import annotations
-
 import json
 import random
 from typing import Any

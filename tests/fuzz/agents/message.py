@@ -1,7 +1,5 @@
 """What is sent to an agent: bytes, by which listener, and to which of the two."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 AGENTS = ("server", "client")

@@ -1,7 +1,5 @@
 """DNS: questions as resolvers ask them, with odd names, types and options, and with changed bytes."""
 
-from __future__ import annotations
-
 import random
 import struct
 

@@ -1,7 +1,5 @@
 """Values at the edges of what a field can hold, and names that the agents know."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A server with a client agent beside it, as they are shipped, and what must be true of them whatever they are sent."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import socket

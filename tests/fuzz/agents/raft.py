@@ -1,7 +1,5 @@
 """Raft: what another server of the cluster may say, whether it is one or not. It knows the cluster and whom it speaks to."""
 
-from __future__ import annotations
-
 import random
 import zlib
 

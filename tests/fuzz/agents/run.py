@@ -4,8 +4,6 @@ It must be started in a network namespace of its own (``tests/fuzz/test_agents.p
 with fewer messages, until one is left; that one is printed with the seed.
 """
 
-from __future__ import annotations
-
 import random
 import socket
 import subprocess

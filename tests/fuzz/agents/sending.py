@@ -1,7 +1,5 @@
 """Messages on their way, many at a time. What is answered does not matter here, nor whether anything is."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import ssl

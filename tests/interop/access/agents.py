@@ -1,7 +1,5 @@
 """A real Consul 1.8.7 and a rostra agent that both refuse what no rule allows, with the same management token, node name and gossip key."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """A real Consul that evaluates ACL rules."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import urllib.error

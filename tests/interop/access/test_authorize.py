@@ -1,8 +1,6 @@
 """The same policies and checks for a real Consul and for ``rostra.common.access``. Consul answers them at
 ``/v1/internal/acl/authorize``."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import random

@@ -5,8 +5,6 @@ tests/unit/catalog/authorization/test_command_permissions.py has these cases, an
 check.
 """
 
-from __future__ import annotations
-
 import urllib.error
 from typing import Any
 

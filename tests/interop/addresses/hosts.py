@@ -1,7 +1,5 @@
 """Hosts for the comparison of addresses. Each is built in an empty network namespace, and its interfaces lead nowhere."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Requests and snapshot commands that work with rostra and Consul."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 from typing import Any

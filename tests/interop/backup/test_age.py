@@ -1,7 +1,5 @@
 """Sealed files go both ways between rostra and the real age."""
 
-from __future__ import annotations
-
 import random
 import subprocess
 

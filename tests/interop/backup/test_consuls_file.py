@@ -1,7 +1,5 @@
 """Snapshots between a real Consul and rostra, in both directions, with Consul's own commands."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Sealed backups in a real S3, which is SeaweedFS on loopback. ``./install`` puts it into /opt."""
 
-from __future__ import annotations
-
 import gc
 import json
 import os

@@ -1,7 +1,5 @@
 """A real Consul agent in development mode, and both command lines against it."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

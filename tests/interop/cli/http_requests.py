@@ -1,7 +1,5 @@
 """Plain HTTP requests to either agent."""
 
-from __future__ import annotations
-
 import urllib.error
 import urllib.request
 

@@ -1,7 +1,5 @@
 """The ``acl`` commands of both programs, each with a real Consul agent of its own: step by step, both print the same and exit alike."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

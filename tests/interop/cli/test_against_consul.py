@@ -1,7 +1,5 @@
 """Our command line and Consul's, asked the same of the same agent, print the same bytes and exit alike."""
 
-from __future__ import annotations
-
 import http.server
 import json
 import re

@@ -1,7 +1,5 @@
 """``kv`` of both command lines on the same keys: the same output, the same exit code, and the same keys afterwards."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import urllib.error

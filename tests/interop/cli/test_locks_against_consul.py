@@ -1,7 +1,5 @@
 """``lock`` of both command lines: the same words for the same events, and both in one lock."""
 
-from __future__ import annotations
-
 import json
 import re
 import secrets

@@ -1,7 +1,5 @@
 """The directory of the installed client libraries."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

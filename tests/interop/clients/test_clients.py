@@ -4,8 +4,6 @@
 real peers are required (tests/conftest.py): they are many, and some take minutes to install.
 """
 
-from __future__ import annotations
-
 import importlib.util
 import os
 import shutil

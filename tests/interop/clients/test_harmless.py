@@ -1,7 +1,5 @@
 """Real clients meet the differences that docs/reference/differences.md calls harmless: py-consul, Consul's commands, dnspython and dig."""
 
-from __future__ import annotations
-
 import subprocess
 from contextlib import contextmanager
 

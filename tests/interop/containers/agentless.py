@@ -1,7 +1,5 @@
 """An application container that registers through the gateway replicas of a Compose file."""
 
-from __future__ import annotations
-
 import json
 
 from rostra.version import VERSION

@@ -1,7 +1,5 @@
 """Starts and inspects the clusters of the Compose files."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Callable, Iterator

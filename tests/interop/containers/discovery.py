@@ -1,7 +1,5 @@
 """Starts containers, and waits until DNS has their services."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable
@@ -27,7 +25,7 @@ def in_dns(machine: Machine, name: str) -> list[int] | None:
     """Returns the ports of a service; None if the agent does not answer."""
     try:
         response = dns.query.tcp(dns.message.make_query(f"{name}.service.consul", "SRV"), machine.address, 5, 8600)
-    except (OSError, EOFError, dns.exception.Timeout):
+    except OSError, EOFError, dns.exception.Timeout:
         return None
     return sorted(each.port for records in response.answer for each in records)
 

@@ -1,7 +1,5 @@
 """Debian's ``dockerd`` on the machines of ``podman.py``: decorate the test with ``with_docker``, and use ``machines_of(DockerMachine)``."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

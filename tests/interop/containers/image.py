@@ -4,8 +4,6 @@ Debian's ``debootstrap`` and the Python of conda-forge stand in for the image in
 ``~/.cache/rostra-image``, or in ``ROSTRA_IMAGES``; the directory can be deleted.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import os

@@ -8,8 +8,6 @@
 The test reaches each machine at its ``address``. Nothing reaches another network, and all processes and mounts end with the test.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import os

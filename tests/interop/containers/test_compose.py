@@ -1,7 +1,5 @@
 """The image and both Compose clusters on real Podman, with the commands of ``deploy/README.md``."""
 
-from __future__ import annotations
-
 import functools
 import os
 import re

@@ -1,7 +1,5 @@
 """The Compose files on Docker's engine, which restarts containers and runs their health checks."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """``compose-services.yaml`` on Docker's engine."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """An agent follows Docker's own engine: its health checks, its stop signal, its shutdown and its crash."""
 
-from __future__ import annotations
-
 import httpx
 import pytest
 

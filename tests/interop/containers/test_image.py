@@ -1,7 +1,5 @@
 """The image in place of Consul's, on Docker. ``tests/unit/cli/test_image.py`` has the cheap cases."""
 
-from __future__ import annotations
-
 import json
 import os
 from functools import partial

@@ -1,7 +1,5 @@
 """The last release's Compose files and volumes work with this version's image, on Podman."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

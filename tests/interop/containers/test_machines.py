@@ -1,7 +1,5 @@
 """The machines of the other tests: they reach each other's containers, and cannot change the real machine."""
 
-from __future__ import annotations
-
 from tests.support.waiting import eventually
 
 from .podman import LIMIT_S, machines, with_podman

@@ -1,7 +1,5 @@
 """The judge of labels gets the same results from a real engine as from its stand-in. Pods and macvlan networks exist only here."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Agents register the containers of real Podman engines, as docs/guides/use/containers.md says."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """What all agents of these tests know: bodies for ``/v1/catalog/register``, in order, and for ``/v1/query``."""
 
-from __future__ import annotations
-
 from typing import Any
 
 NODES: dict[str, tuple[str, dict[str, str]]] = {

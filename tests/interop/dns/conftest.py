@@ -1,7 +1,5 @@
 """A real Consul and two agents of ours, one with every quirk of Consul's switched on, all with the same catalog."""
 
-from __future__ import annotations
-
 import json
 import sys
 import urllib.error

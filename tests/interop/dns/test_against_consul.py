@@ -1,7 +1,5 @@
 """Answer for answer as Consul 1.8.7 gives it, once its departures from the RFCs are switched on; and without, exactly where we differ."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import dns.edns

@@ -1,7 +1,5 @@
 """Requests that need ACL permissions."""
 
-from __future__ import annotations
-
 RECORDS = """
 PUT /v1/agent/service/register {"Name":"quince","Port":80,"Check":{"CheckID":"thistle","TTL":"1h","Status":"passing"}}
 PUT /v1/agent/check/register {"Name":"clover","TTL":"1h","Status":"passing"}

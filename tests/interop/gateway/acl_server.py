@@ -1,7 +1,5 @@
 """A real Consul server with ACLs."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 Consul's own node is copied, so that lists are of equal length; everything else both get from the same requests.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import http.client

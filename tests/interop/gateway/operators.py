@@ -1,7 +1,5 @@
 """Every operator of filter expressions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 _WITH_VALUE = ("{0} == {1}", "{0} != {1}", "{1} in {0}", "{1} not in {0}", "{0} contains {1}", "{0} not contains {1}")

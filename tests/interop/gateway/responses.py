@@ -1,7 +1,5 @@
 """Masks the parts of a response that differ between agents."""
 
-from __future__ import annotations
-
 import re
 
 from .conftest import Response

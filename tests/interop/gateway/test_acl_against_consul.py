@@ -3,8 +3,6 @@
 IDs, indexes, times and hashes differ by nature and are masked. Texts that come from the parsers of Consul's libraries are not compared.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

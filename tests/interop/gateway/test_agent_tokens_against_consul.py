@@ -1,7 +1,5 @@
 """The tokens that an agent acts for: the same requests to a real Consul 1.8.7 and to a rostra gateway, and each other's file."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Iterator

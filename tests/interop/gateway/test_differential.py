@@ -3,8 +3,6 @@
 Differences that are kept on purpose are in ``KEPT``, each with its reason.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -3,8 +3,6 @@
 Indexes and IDs differ by nature and are masked. Requests whose responses differ on purpose (docs/reference/differences.md) are not here.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 A refused login is 403 in rostra, and often 500 in Consul. So only success and failure are compared, and the links of the token.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -4,8 +4,6 @@ Compared are the status, whether the response is a refusal, and which records it
 other part of a response.
 """
 
-from __future__ import annotations
-
 import http.client
 import itertools
 import json

@@ -1,7 +1,5 @@
 """Selectors, claims and providers of logins, in a real Consul 1.8.7 and in rostra. Both ask the same small providers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -3,8 +3,6 @@
 IDs and indexes differ by nature and are masked. Requests whose responses differ on purpose (docs/reference/differences.md) are not here.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

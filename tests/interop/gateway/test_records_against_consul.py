@@ -1,7 +1,5 @@
 """What a real Consul 1.8.7 and a real agent show after the same writes, and which writes move the index of the list of services."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

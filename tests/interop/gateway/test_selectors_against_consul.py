@@ -1,7 +1,5 @@
 """Every operator on every level of every selector of ``?filter=``, in a real Consul 1.8.7 and in rostra."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any

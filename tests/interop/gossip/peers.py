@@ -1,7 +1,5 @@
 """Real Serf and Consul agents on loopback addresses of their own, and our pool beside them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools
@@ -45,7 +43,7 @@ async def listed_members(address: str) -> dict[str, str]:
         async with httpx.AsyncClient(trust_env=False, verify=False, timeout=10) as client:
             response = await client.get(f"http://{address}:8500/v1/agent/members")
         return {member["Name"]: STATUSES[member["Status"]] for member in response.json()}
-    except (httpx.HTTPError, ValueError):  # not up yet
+    except httpx.HTTPError, ValueError:  # not up yet
         return {}
 
 

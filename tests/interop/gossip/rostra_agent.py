@@ -1,7 +1,5 @@
 """A rostra agent in a gossip pool with real peers."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Whole rostra agents, started as a user starts them, in one pool with real Serf and Consul agents."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """Our pool beside a real Consul: listed with tags, seen to leave and to fail, and never taken for one of its own."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import uuid

@@ -4,8 +4,6 @@ Each agent has a host of its own and the settings that it has by default, so tha
 says how long members go on to come and go; without it there is one round.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import random

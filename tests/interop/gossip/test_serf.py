@@ -1,7 +1,5 @@
 """Our pool and real Serf agents in one cluster. Serf judges."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from collections.abc import AsyncIterator

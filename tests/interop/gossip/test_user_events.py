@@ -1,7 +1,5 @@
 """User events in one pool of real Consul and Serf agents and ours: they cross in every direction, and both APIs answer alike."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

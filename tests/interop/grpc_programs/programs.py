@@ -1,7 +1,5 @@
 """Starts the gRPC examples, and prepares the one for Node.js. tests/interop/sdks/grpc builds those for Go and Java."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The gRPC examples in Node.js and Python. tests/interop/sdks/grpc runs the same scenes with those in Go and Java."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

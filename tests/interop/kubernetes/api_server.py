@@ -1,8 +1,6 @@
 """The real API server of Kubernetes, on etcd. ``./install`` puts it into /opt. No controller and no pod runs: the tests write what
 those would. The fixture ``api_server`` shares one server among the tests of this directory, so each module uses namespaces of its own."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

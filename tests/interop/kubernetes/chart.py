@@ -1,7 +1,5 @@
 """The chart in ``deploy/helm``, rendered by the real Helm, and what a kubelet makes of its containers."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Mapping

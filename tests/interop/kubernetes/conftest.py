@@ -1,7 +1,5 @@
 """One API server for all tests of this directory: its start costs more than they do."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """``provider=k8s`` with the real API server of Kubernetes. No pod runs: the tests write the status that a kubelet would."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64encode
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The chart is taken by the real Helm, the real API server, and rostra's own command line. No pod runs."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """The chart's replicas of DNS and the gateway. ``tests/process/deploy/test_pods.py`` runs their commands."""
 
-from __future__ import annotations
-
 import json
 import runpy
 from pathlib import Path

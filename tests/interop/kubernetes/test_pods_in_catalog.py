@@ -1,7 +1,5 @@
 """Pods in the catalog, with Services and EndpointSlices from the real API server. The test writes the slices as their controller would."""
 
-from __future__ import annotations
-
 import json
 import signal
 from collections.abc import Iterator

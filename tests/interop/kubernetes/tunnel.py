@@ -1,7 +1,5 @@
 """An HTTP proxy that leads to one port of this machine, whatever a client asks for. A test can cut it."""
 
-from __future__ import annotations
-
 import select
 import socket
 import socketserver

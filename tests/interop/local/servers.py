@@ -1,7 +1,5 @@
 """Servers that both agents check."""
 
-from __future__ import annotations
-
 import contextlib
 import http.server
 import socket

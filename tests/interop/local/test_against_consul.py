@@ -1,7 +1,5 @@
 """The same checks on a real Consul 1.8.7 and on rostra: the same statuses, and the same words where people read them."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

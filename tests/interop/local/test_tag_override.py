@@ -1,7 +1,5 @@
 """``EnableTagOverride`` on a real Consul 1.8.7 and on rostra. Each start of an agent compares its services with the catalog."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 
 import httpx

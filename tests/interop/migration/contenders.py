@@ -1,7 +1,5 @@
 """Programs that compete for locks all through a move, and record their holds."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Does what the guide from-consul.md says, one section at a time, in an ``@isolated`` test."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

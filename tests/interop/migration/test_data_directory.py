@@ -1,7 +1,5 @@
 """Separate processes take over the data directory of a real Consul, and Consul starts on it again."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack, closing
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """``rostra move diff`` between a running Consul and a running rostra."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Moving from Consul: the same files, read by a real Consul 1.8.7 and by rostra, come to the same catalog and the same DNS answers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any

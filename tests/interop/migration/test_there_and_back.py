@@ -1,8 +1,6 @@
 """A real Consul cluster with access control, under Vault, Nomad and programs that compete for locks, moves to rostra and back. The commands
 are those of the guide."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 

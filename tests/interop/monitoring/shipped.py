@@ -1,7 +1,5 @@
 """What deploy/monitoring and its guide contain."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Each alert rule fires when it should and is quiet otherwise, by promtool. Each has its paragraph in the guide."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

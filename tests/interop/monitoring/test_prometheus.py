@@ -3,8 +3,6 @@
 One node runs as six processes with -init and HTTPS. Another one, in a job of its own, keeps its log on etcd.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import re

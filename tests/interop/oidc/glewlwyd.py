@@ -1,7 +1,5 @@
 """Starts Debian's Glewlwyd, a provider of OpenID Connect with a login page of its own. ``./install`` unpacks it."""
 
-from __future__ import annotations
-
 import sqlite3
 import subprocess
 import tempfile

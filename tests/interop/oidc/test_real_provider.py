@@ -1,7 +1,5 @@
 """People log in with real providers, at two servers that were upgraded from version 0.3 through 0.4, whose client agent was not."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """People log in with Vault as their provider, at a secure cluster."""
 
-from __future__ import annotations
-
 from urllib.parse import urlsplit
 
 import pytest

@@ -1,7 +1,5 @@
 """PostgreSQL servers that Patroni makes a cluster: one leads, the others copy it."""
 
-from __future__ import annotations
-
 import json
 import os
 import pwd
@@ -102,7 +100,7 @@ class Member:
         try:
             postmaster = int((self._directory / self.name / "postmaster.pid").read_text().split()[0])
             os.kill(postmaster, signal.SIGKILL)
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             pass  # it had not started, or has ended
 
     def cluster(self) -> Mapping[str, tuple[str, str]]:

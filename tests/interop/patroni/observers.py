@@ -1,7 +1,5 @@
 """Observes Patroni's DNS names and leader lock."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor

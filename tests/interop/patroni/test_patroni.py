@@ -1,7 +1,5 @@
 """Patroni keeps a PostgreSQL cluster with one leader by means of Consul's keys and sessions: the same scenario with Consul and rostra."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor

@@ -4,8 +4,6 @@ On a loaded machine a restart can take any time, so gossip and Patroni get long 
 ``pytest -s`` shows the times: DNS should drop the external node within 7 s, its check's interval and 2 s.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """The synchronous client under real uWSGI and gunicorn, which load the application and then fork its workers."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -4,8 +4,6 @@ finds nothing to change.
 ``./install`` brings both. What is not here is skipped, also where real peers are required.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Where ``./install`` puts its tools, and how to run one."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Runs the HAProxy and nginx files of the guide to separate hosts on 127.0.0.1:8500, with a real DNS server."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

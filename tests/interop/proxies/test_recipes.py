@@ -3,8 +3,6 @@
 Neither Debian nor conda-forge has Envoy, so its test runs only where ``envoy`` is on PATH.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -3,8 +3,6 @@
 With ``STACK_AGENT=consul`` that server is the real Consul, to check a test.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

@@ -1,7 +1,5 @@
 """Servers, and two gateway replicas behind HAProxy, in an ``@isolated`` test. HAProxy has the usual ports of an agent."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 

@@ -4,8 +4,6 @@ Nothing that the test starts can reach another machine, and all of it ends with 
 every loopback address and every default port for itself.
 """
 
-from __future__ import annotations
-
 import functools
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Sets of containers with Traefik's labels, drawn by seed from the forms in its manual."""
 
-from __future__ import annotations
-
 import copy
 import random
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A stand-in for Docker's engine, whose containers are listeners on loopback addresses. Use it only in an ``@isolated`` test."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

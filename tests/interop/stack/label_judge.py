@@ -3,8 +3,6 @@
 Each request must have the same result in both, or the status must name the container with the way out.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

@@ -3,8 +3,6 @@
 Each is a context manager: it runs from ``start`` until the end of the block, and its log is added to whatever goes wrong there.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import pwd

@@ -1,7 +1,5 @@
 """Projects of Terraform and OpenTofu in an ``@isolated`` test."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

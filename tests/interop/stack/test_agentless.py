@@ -3,8 +3,6 @@
 The cluster is secure, and all tokens come from ``rostra grant``. The usual size kills one replica and the leader; the full size kills each.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import signal

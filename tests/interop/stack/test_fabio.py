@@ -4,8 +4,6 @@ Neither Debian nor conda-forge has Fabio. Put a build of 1.6.1 to 1.6.9 beside t
 Without it, ../clients/test_harmless.py sends the same requests.
 """
 
-from __future__ import annotations
-
 import os
 
 import pytest

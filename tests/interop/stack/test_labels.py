@@ -1,7 +1,5 @@
 """Containers route through rostra as with Traefik's Docker provider."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

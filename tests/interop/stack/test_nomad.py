@@ -1,7 +1,5 @@
 """Nomad runs a job on rostra: services, checks, templates and canaries. With access control, its workloads log in for their tokens."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import closing

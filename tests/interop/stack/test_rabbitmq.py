@@ -1,7 +1,5 @@
 """RabbitMQ's nodes find each other on a secure cluster, with the token and the settings of ``rostra grant``."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.waiting import eventually

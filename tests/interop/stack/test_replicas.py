@@ -3,8 +3,6 @@
 Each user is a generator. It starts its program, and then checks at each step that the program has seen the newest change.
 """
 
-from __future__ import annotations
-
 import signal
 from contextlib import ExitStack, closing
 

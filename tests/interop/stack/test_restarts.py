@@ -4,8 +4,6 @@ On a loaded machine a restart can take any time, so the programs get long timeou
 the agent finally stays away: ``pytest -s`` then shows when each one gives up, for the guide to upgrades.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

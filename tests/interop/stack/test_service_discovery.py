@@ -1,7 +1,5 @@
 """Prometheus finds services on a secure cluster, with the token and the settings of ``rostra grant``."""
 
-from __future__ import annotations
-
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 

@@ -1,7 +1,5 @@
 """consul-template's engine renders the same text with rostra and with Consul, and follows changes."""
 
-from __future__ import annotations
-
 import shutil
 from base64 import b64encode
 from contextlib import suppress

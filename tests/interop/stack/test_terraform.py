@@ -1,7 +1,5 @@
 """OpenTofu and Terraform on a secure cluster, with the file and the settings of ``rostra grant``."""
 
-from __future__ import annotations
-
 import pytest
 
 from .agent import cluster_of_init

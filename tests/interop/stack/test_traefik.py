@@ -1,7 +1,5 @@
 """Traefik takes its routes from the catalog, which it watches, and from keys."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.waiting import eventually

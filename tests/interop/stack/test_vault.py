@@ -1,7 +1,5 @@
 """Vault keeps its data and its lock in rostra, registers itself there, and makes tokens for its users."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

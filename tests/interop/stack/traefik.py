@@ -1,7 +1,5 @@
 """Configures Traefik through the KV store."""
 
-from __future__ import annotations
-
 import base64
 
 from ...process.harness.http import Api

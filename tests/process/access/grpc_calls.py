@@ -1,7 +1,5 @@
 """gRPC calls that report whether a port accepted them."""
 
-from __future__ import annotations
-
 import queue
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """A cluster that refuses what no rule allows, and tokens for it. Every secret is remembered, so that the logs can be searched for it."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,8 +1,6 @@
 """An agent at level trace gets marked secrets and values on every route and by every method of its gRPC port, in good and in malformed
 requests. None of them comes back in its log, its audit log, its metrics, or an error."""
 
-from __future__ import annotations
-
 import base64
 import importlib
 import json

@@ -1,8 +1,6 @@
 """A cluster of three servers and three client agents that refuses what no rule allows. Tokens appear, change and disappear, while agents,
 DNS and waiting queries use them."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

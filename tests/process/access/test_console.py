@@ -1,7 +1,5 @@
 """The console shows what the token may read, and nothing once the token is deleted."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Two datacenters with tokens of their own: a request for another one has the permissions that its token has there."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.client.http import NOT_APPLIED_ERRORS

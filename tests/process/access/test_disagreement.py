@@ -1,7 +1,5 @@
 """Processes of which only some have the ``acl`` block. The cluster decides, not the process that is asked."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Iterator, Sequence

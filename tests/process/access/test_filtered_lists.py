@@ -1,7 +1,5 @@
 """Hidden is not absent: every list that permissions have filtered says so, and settings outlast a lost right."""
 
-from __future__ import annotations
-
 import re
 import uuid
 from collections.abc import Iterator

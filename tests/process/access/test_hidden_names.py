@@ -1,7 +1,5 @@
 """With ``enable_key_list_policy``, a token that may only read learns no name of a key. Reserved check IDs need the right on the node."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Iterator
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """One secret has the same permissions on every path, however it was set and however it is sent."""
 
-from __future__ import annotations
-
 import signal
 import uuid
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Port 8502: as open as the HTTP API if no setting mentions it, its streams and the default token, and its services on a client agent."""
 
-from __future__ import annotations
-
 import json
 import socket
 import uuid

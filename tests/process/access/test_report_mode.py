@@ -1,7 +1,5 @@
 """Report mode: access control is on, and refuses nothing but changes of itself. What it would refuse is in the log."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

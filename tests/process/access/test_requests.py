@@ -1,7 +1,5 @@
 """Request IDs, requests without a right, and the bootstrap, with real servers of this version and the released one."""
 
-from __future__ import annotations
-
 import codecs
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """Raft, proposals and role listeners take calls only from servers: by certificate where names are checked, otherwise by ticket."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 import subprocess

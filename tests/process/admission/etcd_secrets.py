@@ -1,7 +1,5 @@
 """Creates the secrets of a cluster on etcd."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

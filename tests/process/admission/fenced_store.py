@@ -1,7 +1,5 @@
 """A resource that is protected by fencing tokens."""
 
-from __future__ import annotations
-
 import time
 
 from rostra.client.sync import Client

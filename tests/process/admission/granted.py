@@ -1,7 +1,5 @@
 """A cluster of ``rostra init`` with clients, and tokens from ``rostra grant -program``: what a program meets by the guide."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Continuous requests that must all succeed."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Starts replicas of a secure cluster."""
 
-from __future__ import annotations
-
 from tests.process.harness.defaults import SOON_S
 from tests.support.waiting import eventually
 

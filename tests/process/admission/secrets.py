@@ -1,7 +1,5 @@
 """Creates and inspects the secrets of a cluster."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

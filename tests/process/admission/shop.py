@@ -1,7 +1,5 @@
 """Registers the service ``shop``, and uses the cluster continuously."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Secure servers whose processes each have an address and a data directory."""
 
-from __future__ import annotations
-
 import json
 import re
 

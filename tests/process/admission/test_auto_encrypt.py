@@ -1,7 +1,5 @@
 """Consul's ``auto_encrypt``: servers with certificates of their own issue those of the clients."""
 
-from __future__ import annotations
-
 import ssl
 import uuid
 from pathlib import Path

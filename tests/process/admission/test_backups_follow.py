@@ -1,7 +1,5 @@
 """The newest scheduled backup brings back the present members and secrets, without a backup manually."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

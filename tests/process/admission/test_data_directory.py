@@ -4,8 +4,6 @@ Real agents write the directories. ``EXPECTED`` must have a row for each file th
 docs/reference/data-folder.md.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """DNS workers in a secure cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import psutil

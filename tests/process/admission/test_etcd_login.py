@@ -1,7 +1,5 @@
 """The steps that ``rostra rotate all`` demands on etcd end a watch that was opened with the servers' former login."""
 
-from __future__ import annotations
-
 import re
 from contextlib import ExitStack
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A secure cluster in which only one server has ``-bootstrap-expect``."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.process.harness.defaults import SOON_S

@@ -1,7 +1,5 @@
 """A store that checks fencing tokens accepts the next holder of a lock after all servers were lost, whichever way they return."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The tables of files and ports in the manual have everything that real agents write and open."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import asdict

@@ -1,7 +1,5 @@
 """The exported files keep an address that is forwarded to a server."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

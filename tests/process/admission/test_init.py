@@ -1,7 +1,5 @@
 """Clusters whose secrets ``rostra init`` has written, and the first token of ``-init``."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Who is admitted by a cluster that began with ``-init``, and who is not."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import stat

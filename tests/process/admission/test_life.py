@@ -1,7 +1,5 @@
 """The life of a cluster that began with ``-init``. ``ROSTRA_TEST_LIFETIME_S=60`` gives its certificates a full minute."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from datetime import UTC, datetime

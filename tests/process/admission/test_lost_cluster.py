@@ -1,7 +1,5 @@
 """Servers that have lost their disks begin an empty cluster, and everybody is notified."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

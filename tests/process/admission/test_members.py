@@ -1,7 +1,5 @@
 """Machines move, are reinstalled and are removed, in a cluster of real processes."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """After the loss of all servers, a server begins from a backup at an address that no client knows."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A secure cluster with its log on a real etcd."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from pathlib import Path

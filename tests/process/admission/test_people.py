@@ -1,7 +1,5 @@
 """People reach a secure cluster over HTTPS, and a client runs as one process for each role."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import socket

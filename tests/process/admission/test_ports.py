@@ -1,7 +1,5 @@
 """The ports of real agents obey the records of the members."""
 
-from __future__ import annotations
-
 import base64
 import json
 from pathlib import Path

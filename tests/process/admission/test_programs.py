@@ -1,7 +1,5 @@
 """``rostra grant -program`` on a real cluster. The programs themselves run in ``tests/interop``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

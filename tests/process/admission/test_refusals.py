@@ -1,7 +1,5 @@
 """A refusal preserves no good news, and the lack of a server is no refusal: a server and a client of ``rostra init``."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Replicas of DNS and the gateway in a secure cluster: they enter with an invitation, follow its secrets, and exit when removed."""
 
-from __future__ import annotations
-
 import signal
 
 import httpx

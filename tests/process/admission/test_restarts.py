@@ -1,7 +1,5 @@
 """A client that restarts keeps its instances and locks. One that leaves does not."""
 
-from __future__ import annotations
-
 import signal
 import socket
 from collections.abc import Iterator, Sequence

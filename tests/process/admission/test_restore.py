@@ -1,7 +1,5 @@
 """Restores in a cluster that admits its nodes: after a mistake, and after the loss of all servers."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

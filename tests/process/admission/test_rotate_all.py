@@ -1,7 +1,5 @@
 """``rostra secrets export`` and ``rostra rotate all``, in a cluster of real processes."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

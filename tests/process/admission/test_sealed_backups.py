@@ -1,7 +1,5 @@
 """Saving manually in a cluster that seals."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import httpx

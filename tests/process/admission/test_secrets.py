@@ -1,7 +1,5 @@
 """The gossip key and the authority change while the cluster runs."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The column of a secure cluster in the table of docs/reference/security.md: one test for each row. The tests share one cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """Services in the configuration files of a secure cluster's clients, with real processes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Secure servers on several hosts: rotations, lost directories, backups and replacement."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import signal

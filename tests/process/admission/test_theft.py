@@ -1,7 +1,5 @@
 """A server is stolen, and directly afterwards all servers are lost. The operator types the commands of members.md and recovery.md."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import shutil

@@ -1,7 +1,5 @@
 """The example ``whole_service`` and its guide on a secure cluster, with the token of ``rostra grant -program service``."""
 
-from __future__ import annotations
-
 import signal
 import sys
 from collections.abc import Iterator

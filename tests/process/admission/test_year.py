@@ -1,7 +1,5 @@
 """The first year of a secure cluster, by the guides and under traffic: a theft, a restore, new secrets and new servers."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Iterator

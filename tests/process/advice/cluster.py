@@ -1,7 +1,5 @@
 """A small cluster that is open, has ACLs or is secure, and the steps of its operator."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import signal

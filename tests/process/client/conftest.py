@@ -1,7 +1,5 @@
 """An agent of rostra and one of Consul: every test of the client passes against both."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack
 from typing import Protocol

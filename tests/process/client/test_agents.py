@@ -1,7 +1,5 @@
 """The client against agents of rostra and Consul."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The client without async, in a program whose threads are greenlets."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

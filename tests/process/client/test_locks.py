@@ -1,7 +1,5 @@
 """Locks and elections against agents of rostra and Consul."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

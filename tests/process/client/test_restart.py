@@ -1,7 +1,5 @@
 """An agent that ends and comes back with nothing, not even its index."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

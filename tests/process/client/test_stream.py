@@ -1,7 +1,5 @@
 """Programs without an agent, and three servers: who lives stays in the catalog whichever server dies, and who dies leaves it."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The client without async: in threads, and after a fork."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import threading

@@ -1,7 +1,5 @@
 """The example ``two_services``: its own tests, and its requests while instances come and go."""
 
-from __future__ import annotations
-
 import json
 import signal
 import sys

@@ -1,7 +1,5 @@
 """A program that starts, and one that runs, on a node whose servers are gone."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.client import NotReachable

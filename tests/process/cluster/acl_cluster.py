@@ -1,7 +1,5 @@
 """Settings and writes for a cluster with ACLs."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.support.waiting import eventually

@@ -1,7 +1,5 @@
 """One fleet for each form and file; every test finds it whole, whatever the one before left of it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """A build of rostra whose disk can hang: a sync waits while a file ``hang`` lies beside the file that is synced."""
 
-from __future__ import annotations
-
 import os
 import time
 from pathlib import Path

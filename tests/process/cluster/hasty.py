@@ -1,7 +1,5 @@
 """A build of rostra whose minutes are short: what a user may set to no less than a minute is seen within seconds."""
 
-from __future__ import annotations
-
 from rostra.cli.entry import main as run
 from rostra.common.agent_api import rules
 from rostra.local import driver

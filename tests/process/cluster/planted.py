@@ -1,7 +1,5 @@
 """A build of rostra with faults that no code of rostra names. Each lasts while a file with its name lies in the working directory."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A gRPC proxy with TLS in front of a server's port 8300. It notes the kind of each message that agents send."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress

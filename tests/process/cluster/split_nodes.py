@@ -1,7 +1,5 @@
 """Nodes whose roles have separate addresses."""
 
-from __future__ import annotations
-
 import itertools
 
 from tests.support.ports import Ports

@@ -1,7 +1,5 @@
 """Access control in two datacenters: dc2, with three servers, copies what is written in dc1."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

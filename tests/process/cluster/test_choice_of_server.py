@@ -3,8 +3,6 @@
 Three servers and two clients, on hosts of their own, with access control. With ``-s``, the tests print how long the clients needed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import uuid
 from collections.abc import Callable, Iterator, Sequence

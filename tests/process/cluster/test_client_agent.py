@@ -1,7 +1,5 @@
 """A client of three servers: what it is given by files, by commands and over HTTP, every server, the real consul, dig and curl see."""
 
-from __future__ import annotations
-
 import http.server
 import itertools
 import json

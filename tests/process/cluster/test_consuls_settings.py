@@ -1,7 +1,5 @@
 """Settings that people bring from Consul, in running agents."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

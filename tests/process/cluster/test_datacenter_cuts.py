@@ -1,8 +1,6 @@
 """One of three servers of the primary datacenter is cut off from the others, or hangs. The second datacenter still reaches all three,
 and must use the two that are well. With ``-s``, the tests print how long that takes."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import signal

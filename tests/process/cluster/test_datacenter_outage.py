@@ -1,7 +1,5 @@
 """A WAN federation with access control and encrypted gossip: key rotation, and the outage of a whole datacenter."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 
 import pytest

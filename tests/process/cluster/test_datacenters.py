@@ -1,7 +1,5 @@
 """Two datacenters, joined by the WAN pool of their servers: each is read, written and resolved from the other, from a client too."""
 
-from __future__ import annotations
-
 import re
 import signal
 from collections.abc import Iterator

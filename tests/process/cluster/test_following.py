@@ -1,7 +1,5 @@
 """A request is followed through processes and machines: by its ID in their logs, and as one trace at a collector."""
 
-from __future__ import annotations
-
 import signal
 import threading
 import uuid

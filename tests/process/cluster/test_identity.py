@@ -1,7 +1,5 @@
 """A node is its ID: second machines with its name or its data directory change nothing, and the node itself may be renamed and moved."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from pathlib import Path

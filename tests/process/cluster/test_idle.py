@@ -1,7 +1,5 @@
 """What client agents send to their server when nobody asks them, with TLS and access control, and which requests keep them active."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import itertools

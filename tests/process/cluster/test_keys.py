@@ -1,7 +1,5 @@
 """Keys, locks and transactions through every agent of a fleet: servers, and a client that has no catalog of its own."""
 
-from __future__ import annotations
-
 import threading
 from concurrent.futures import ThreadPoolExecutor
 

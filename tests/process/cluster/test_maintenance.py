@@ -1,7 +1,5 @@
 """Maintenance of a client agent in separate processes, asked for at a server, with access control."""
 
-from __future__ import annotations
-
 import json
 import uuid
 from collections.abc import Iterator

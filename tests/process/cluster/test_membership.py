@@ -1,7 +1,5 @@
 """Members that leave, crash, return and are forced out: what gossip, catalog and DNS say of them, to real clients too."""
 
-from __future__ import annotations
-
 import shutil
 import threading
 import time

@@ -1,7 +1,5 @@
 """Catalogs that only observe: dns and gateway live on them, write through them, and move to another within a second when one dies."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 

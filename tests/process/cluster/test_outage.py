@@ -1,7 +1,5 @@
 """When its only server is gone, a client agent shows the state at the beginning of the outage, or an error."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.process.harness.fleet import AGENTS, Fleet

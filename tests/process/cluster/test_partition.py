@@ -1,7 +1,5 @@
 """A client that is cut off from its servers, and comes back by itself; what it says meanwhile."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

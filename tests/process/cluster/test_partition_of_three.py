@@ -2,8 +2,6 @@
 
 Each node is one agent. ``test_partition`` cuts off a node with a process for each role; what those say to each other is never cut."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 import pytest

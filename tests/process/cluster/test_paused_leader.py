@@ -1,7 +1,5 @@
 """A leader that is paused keeps its connections, and answers nothing."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 

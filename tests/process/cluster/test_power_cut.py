@@ -1,7 +1,5 @@
 """Failures that no gossip saw: a power cut after which some machines stay off, and a leader whose gossip hangs."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import signal

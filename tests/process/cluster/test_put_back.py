@@ -1,7 +1,5 @@
 """After an older copy of the log was put back, no agent keeps the views and permissions that it had."""
 
-from __future__ import annotations
-
 import shutil
 import uuid
 from collections.abc import Callable, Iterator

@@ -1,8 +1,6 @@
 """What servers and agents do in their own time: a new server votes, a dead one is taken out of Raft, a service that is critical for too
 long is deregistered; as each node, the commands and the real ``consul`` see it."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Servers whose gossip, consensus and catalog each have an address and a directory of their own."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import socket

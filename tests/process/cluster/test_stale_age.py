@@ -1,7 +1,5 @@
 """``max_stale`` on a server that hears the leader, but does not apply its entries."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 

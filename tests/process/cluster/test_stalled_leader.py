@@ -1,7 +1,5 @@
 """A leader whose processes keep their connections, but whose disk, catalog or gossip hangs."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 

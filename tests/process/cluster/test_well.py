@@ -1,7 +1,5 @@
 """``rostra status`` rests on effects: it notices faults that no code names. With ``-s``, the tests print how long that took."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

@@ -1,8 +1,6 @@
 """Servers killed, stopped and started again at random, by a seed; the members of etcd too, if the log is there. The journal says what was
 done."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import time

@@ -1,7 +1,5 @@
 """Reads the committed Raft log of a running server."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass

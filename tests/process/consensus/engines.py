@@ -1,7 +1,5 @@
 """Three servers that have the replicated log and nothing else, on each engine."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import ExitStack, asynccontextmanager, contextmanager

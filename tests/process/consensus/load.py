@@ -4,8 +4,6 @@ Each write has a name of its own, so that its index in the log shows everything:
 a read that began after it (or after another read that saw it) must not see an older one.
 """
 
-from __future__ import annotations
-
 import random
 import threading
 import time

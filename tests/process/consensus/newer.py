@@ -1,7 +1,5 @@
 """A newer build of rostra: one more type of command, ``note``, and one more field of a node, ``colour``, of the next level."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

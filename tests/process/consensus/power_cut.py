@@ -5,8 +5,6 @@ On disk permanently is what was followed by an fdatasync of its file, and what w
 else a cut keeps any part, in sectors, in any combination; and so of the last write, which had not returned yet.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

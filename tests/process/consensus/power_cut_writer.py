@@ -1,7 +1,5 @@
 """The process whose writes are cut: performs ``WRITES`` on a store in the directory named, and says after each that it is done."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

@@ -3,8 +3,6 @@
 ``ROSTRA_CHAOS_S=300`` runs each for so many seconds; ``ROSTRA_CHAOS_SEED`` repeats the choices of a run.
 """
 
-from __future__ import annotations
-
 import os
 import random
 from pathlib import Path

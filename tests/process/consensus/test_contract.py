@@ -1,7 +1,5 @@
 """What every engine of the replicated log must do, as its clients see it. Nothing here knows what is behind ``ConsensusService``."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -189,7 +187,7 @@ class Load:
             certain = self._certain
             try:
                 index = await certain_index(self._rng.choice(self._servers))
-            except (RostraError, AssertionError):
+            except RostraError, AssertionError:
                 await asyncio.sleep(AFTER_FAILURE_S)
                 continue
             assert index >= certain, f"a read at {index} goes back behind a write at {certain}"

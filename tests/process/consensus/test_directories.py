@@ -1,8 +1,6 @@
 """A copy of a server's data directory, started beside the server that it was made of: both are one member of Raft, and must not both vote.
 And a server whose log is gone: it has forgotten its vote, so it is another member."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import time

@@ -1,7 +1,5 @@
 """A server whose disk is full, or fails: what is reported to a client, an operator and the log of the server."""
 
-from __future__ import annotations
-
 import re
 import resource
 import shutil

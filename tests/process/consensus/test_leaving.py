@@ -1,7 +1,5 @@
 """Servers that leave by Ctrl-C, or are killed all at once, come back under the same commands with everything."""
 
-from __future__ import annotations
-
 import signal
 import threading
 import time
@@ -126,7 +124,7 @@ def test_every_server_names_the_leader_as_soon_as_it_knows_one(tmp_path: Path) -
             try:
                 if other.api.get("/v1/agent/self", within_s=1.0).json()["Stats"]["raft"]["last_contact"] == "never":
                     continue
-            except (httpx.HTTPError, LookupError, ValueError):
+            except httpx.HTTPError, LookupError, ValueError:
                 continue
             break
         assert other.leader() == f"{leader.host}:{leader.ports.server}"

@@ -1,7 +1,5 @@
 """The log of a killed server, passed between this version and the released ones."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """What an operator does to the servers: list, hand over, remove, and go on after a lost quorum (``peers.json``)."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Iterator

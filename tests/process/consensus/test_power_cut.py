@@ -1,7 +1,5 @@
 """A log store whose machine loses power at any moment: what was acknowledged is there, and nothing is half there."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """A follower with many reads gets a read grant, and then misses no write that was acknowledged elsewhere."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 

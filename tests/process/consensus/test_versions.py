@@ -1,8 +1,6 @@
 """A build that knows one more type of command, and one more field, is rolled in, back before their first use, and in again. Until every
 server understands them they are refused, so that all states are the same. After the first use an older build is refused by name."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

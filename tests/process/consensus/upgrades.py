@@ -1,7 +1,5 @@
 """Replaces the version of a server, and compares the states of servers."""
 
-from __future__ import annotations
-
 import asyncio
 
 from rostra.common.backup.archive import ArchiveReader

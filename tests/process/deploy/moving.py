@@ -1,7 +1,5 @@
 """Servers whose address and program may be others each time they start; their directory stays."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Sequence
 from pathlib import Path

@@ -6,8 +6,6 @@ user and to the pod's group. All pods share one network of their own, where each
 user is root without capabilities.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

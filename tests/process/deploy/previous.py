@@ -1,7 +1,5 @@
 """The released versions, from the history of this repository (``tool.rostra.releases`` in pyproject.toml)."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tarfile

@@ -1,7 +1,5 @@
 """Replaces the version that nodes run."""
 
-from __future__ import annotations
-
 import signal
 
 from ..harness.fleet import Node

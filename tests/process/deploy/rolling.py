@@ -5,8 +5,6 @@ that is installed. A client asks any server, and another one when it is refused 
 no success, and a connection that breaks while a response is due, is a failed write.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

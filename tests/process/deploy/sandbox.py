@@ -4,8 +4,6 @@ It builds ``ProtectProc``, ``MemoryDenyWriteExecute`` and the denials of ``Syste
 be the first process of new PID and mount namespaces. Beside the command runs ``sleep``, as another user.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import mmap

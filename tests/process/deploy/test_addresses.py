@@ -1,7 +1,5 @@
 """A server that comes back under another address with the same data directory is the same server, as a pod's is."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Backups between this version and the released one: its files, its commands and its servers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The service ``restore`` of the Compose files, as a process in a network of its own."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 

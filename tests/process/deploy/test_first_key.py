@@ -1,8 +1,6 @@
 """The first key, and the first program without an agent, of a cluster that is upgraded server by server. Both are refused until the last
 old server is replaced."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import grpc

@@ -1,8 +1,6 @@
 """A cluster of the released version with access control and encrypted gossip is upgraded server by server, with and without mutual TLS.
 Its client agent is not upgraded, and keeps working. At the end, one server goes back."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Pages and parts of gRPC lists where agents or programs of version 0.4 take part."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A cluster with servers of the last release takes what that release took, and can go back to it until a newer field is stored."""
 
-from __future__ import annotations
-
 import itertools
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The pods of the chart, started as Kubernetes would start them."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """What ``deploy/release`` refuses, the list of licences, and when the package restarts a node. tests/deployment installs the package."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """An upgrade, from the last version to this one and from this one to itself: three servers replaced under load."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Script checks in the sandbox of the systemd unit, with and without the drop-in that lifts it."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Service watches and blocking reads over gRPC between this version and the last release, also across datacenters."""
 
-from __future__ import annotations
-
 import grpc
 import pytest
 

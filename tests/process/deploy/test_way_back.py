@@ -1,7 +1,5 @@
 """A cluster of a recent release is upgraded on its data directories, does its daily work, and goes back. Backups pass both ways."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

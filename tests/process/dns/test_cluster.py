@@ -1,7 +1,5 @@
 """What three servers promise of DNS: an acknowledged change is seen, a lost leader is not noticed, ignorance is not denial."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

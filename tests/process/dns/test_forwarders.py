@@ -1,8 +1,6 @@
 """Resolvers that people run in front of an agent: dnsmasq and unbound forward ``consul.`` to it, as docs/guides/use/dns-forwarding.md
 says."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

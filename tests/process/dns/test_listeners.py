@@ -1,7 +1,5 @@
 """DNS by other listeners than port 8600, and settings that change while an agent runs."""
 
-from __future__ import annotations
-
 import base64
 import os
 import signal

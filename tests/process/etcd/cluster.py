@@ -1,7 +1,5 @@
 """Three servers of rostra whose log is on a real etcd of three members."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What befalls an etcd cluster, and rostra's leader on it, each with the longest time that a server may be without writes or reads."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

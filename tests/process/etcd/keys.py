@@ -1,7 +1,5 @@
 """Writes and reads keys of a cluster on etcd."""
 
-from __future__ import annotations
-
 import httpx
 
 from tests.support.pressure import stretched

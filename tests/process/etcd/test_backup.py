@@ -1,7 +1,5 @@
 """An etcd that was restored from an older backup has less of the log than the servers know."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path

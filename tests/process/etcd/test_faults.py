@@ -3,8 +3,6 @@
 ``ROSTRA_ETCD_FAULTS=all`` adds those that take long, and goes through all of them several times as ``ROSTRA_ETCD_ROUNDS`` says.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Fencing tokens rise when the log on etcd is lost, with both ways of recovery."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

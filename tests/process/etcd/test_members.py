@@ -1,7 +1,5 @@
 """Calls to a real etcd cluster while its members fail."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager, suppress

@@ -1,7 +1,5 @@
 """The way of a cluster from Raft to etcd and back, as docs/guides/operate/etcd.md describes it."""
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Sequence

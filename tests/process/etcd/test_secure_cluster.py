@@ -1,7 +1,5 @@
 """A cluster of ``rostra init`` on a real etcd, with real web servers and a held lock, loses its leader's network and then etcd's space."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

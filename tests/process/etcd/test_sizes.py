@@ -1,7 +1,5 @@
 """Commands and snapshots of the largest sizes, which must fit into etcd's requests and gRPC's responses."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

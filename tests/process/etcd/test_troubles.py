@@ -1,7 +1,5 @@
 """A real etcd that refuses, is full or is shared by mistake: who leads, and what ``rostra status`` says at every agent."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from pathlib import Path

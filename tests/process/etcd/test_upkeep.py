@@ -1,7 +1,5 @@
 """What the operator of a server on a real etcd meets over the years: new secrets, tight limits, a full database, an upgrade."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import random

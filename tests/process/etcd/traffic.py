@@ -1,7 +1,5 @@
 """Writes and reads at every server all the time, how long each server was without them, and whether all of them fit together."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Machines without an agent: listeners in the test's own network namespace, and their registrations."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading

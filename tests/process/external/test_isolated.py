@@ -1,7 +1,5 @@
 """A runner gossips, but has lost the server port."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import subprocess

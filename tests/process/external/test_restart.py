@@ -1,7 +1,5 @@
 """A runner with many checks restarts. Their common target answers 100 requests a second."""
 
-from __future__ import annotations
-
 import signal
 import threading
 import time

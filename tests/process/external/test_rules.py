@@ -1,7 +1,5 @@
 """What one real runner does with the definitions in the catalog, and what it refuses."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from concurrent import futures

@@ -1,7 +1,5 @@
 """Two runners on a cluster of ``rostra init``, with tokens of ``rostra grant``. ``pytest -s`` prints the times."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path

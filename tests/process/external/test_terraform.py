@@ -1,7 +1,5 @@
 """Terraform registers an external node. The results of the runner, here in six processes, are no change for it."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 from pathlib import Path

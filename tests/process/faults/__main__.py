@@ -1,7 +1,5 @@
 """Plays every fault and every scene once, with a new seed. Other arguments go to pytest: -k MODE repeats the run of one mode."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import random

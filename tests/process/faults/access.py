@@ -1,7 +1,5 @@
 """Access control of the fleet: everything is denied by default, and agents, DNS, services and the load each have a token of their own."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Iterator, Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """An agent on a host of its own, with its clock and its small disk."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

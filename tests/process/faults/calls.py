@@ -1,7 +1,5 @@
 """Single requests to an agent. None raises an error for a bad answer, and those that the checks need are recorded in the history."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import itertools

@@ -1,7 +1,5 @@
 """What must be true of a history, whatever went wrong meanwhile. Each check returns the sentences that say what was not."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import re

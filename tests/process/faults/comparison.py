@@ -1,7 +1,5 @@
 """After the faults have ended: asks every living agent over DNS and HTTP, until all say what really runs and what was really stored."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

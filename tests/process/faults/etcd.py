@@ -1,7 +1,5 @@
 """The etcd cluster that has the log of the servers, each member on a host of its own, and what its administrator does to it."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import secrets

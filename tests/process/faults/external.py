@@ -1,7 +1,5 @@
 """Nodes without an agent. Both clients are their runners."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -3,8 +3,6 @@
 Each is a coroutine. Changes to processes, links and disks block the loop, so two faults never interleave within one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

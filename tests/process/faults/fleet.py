@@ -1,7 +1,5 @@
 """The machines of a cluster in one mode, each on a host of its own, and how they are set up."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

@@ -1,7 +1,5 @@
 """What was done and what came of it, in the time of one clock."""
 
-from __future__ import annotations
-
 import enum
 import time
 from collections.abc import Iterable, Iterator

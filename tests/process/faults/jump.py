@@ -1,7 +1,5 @@
 """A restore that is interrupted between its jump and its last part."""
 
-from __future__ import annotations
-
 import time
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Agents whose processes have a host and a directory each: a split server, and a pair of replicas."""
 
-from __future__ import annotations
-
 import shutil
 import time
 from collections.abc import Mapping, Sequence

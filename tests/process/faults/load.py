@@ -1,8 +1,6 @@
 """A steady load on every agent: registrations, writes and reads of a few registers, large values, watches that move between agents,
 look-ups in DNS, tokens that come and go, locks, programs that depend on time, and status requests."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

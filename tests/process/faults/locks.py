@@ -1,7 +1,5 @@
 """A program on a client's machine that wants a lock. Its sessions have no TTL, so only the health of the node can end them."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import math

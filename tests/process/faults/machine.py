@@ -3,8 +3,6 @@
 Two faults may hit the same machine. So each state is a context, and the machine stays in it until the last fault has left it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """The modes that rostra offers, and the few that the tests run."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Runs the rounds: one or two faults or a scene, each followed by a comparison of every agent with the truth."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

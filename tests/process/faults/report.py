@@ -1,7 +1,5 @@
 """One page about a run: faults on a timeline, what was done each second and what failed, and the findings."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence

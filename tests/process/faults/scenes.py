@@ -4,8 +4,6 @@ A scene lasts until the agents have shown what they make of it, and is alone in 
 rules only leave their problems in the history.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import Counter

@@ -1,7 +1,5 @@
 """Which faults a run has, and which of them happen at once. The mode, the seed and the length of the run decide all of it."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Mapping, Sequence

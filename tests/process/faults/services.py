@@ -1,7 +1,5 @@
 """The instances of the service that really run. One HTTP server of the test answers the health checks of all of them."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections.abc import Iterator

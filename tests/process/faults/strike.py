@@ -1,7 +1,5 @@
 """One fault while it happens."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The rostra under test: this one, ``ROSTRA_FAULTS_VERSION=COMMIT`` of this repository, or ``ROSTRA_FAULTS_COMMAND=PATH/bin/rostra``."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Scenes in which the surroundings of the agents hang: the reader of the log, a volume, a firewall. No program may notice them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """The checks are themselves checked, on histories that are known to be good and bad."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 

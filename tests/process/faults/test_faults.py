@@ -4,8 +4,6 @@ By default, one short run in each of six modes.
 docs/contributing/tests.md lists the variables ``ROSTRA_FAULTS_…`` for other runs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """The hosts that faults are made on: one network after another, whatever of the one before is still going away."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 

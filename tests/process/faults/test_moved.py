@@ -1,7 +1,5 @@
 """A cluster returns at each other's addresses, meets a namesake and a wrong clock, and still responds correctly. See ``web_cluster``."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

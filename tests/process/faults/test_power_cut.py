@@ -3,8 +3,6 @@
 Three servers and two clients hold 100 MB of large values. All are killed. Two servers and one client return; the old leader does not.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import httpx

@@ -1,7 +1,5 @@
 """The modes of the tests have every pair of values. The seed decides the faults, and thirty short runs have all of them."""
 
-from __future__ import annotations
-
 import itertools
 from collections import Counter
 from dataclasses import asdict

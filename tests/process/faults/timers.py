@@ -1,8 +1,6 @@
 """Programs that depend on time: a lock with a delay, a session that is renewed, and tokens that end at a date. Their sessions belong to a
 node without an agent, so the health of no machine ends them."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import math

@@ -1,7 +1,5 @@
 """What really runs, and the right answers to the queries about it. ``comparison`` asks every agent."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final

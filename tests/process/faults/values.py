@@ -1,7 +1,5 @@
 """Large values that say themselves whether they are whole: each begins with its label, and the label decides every byte."""
 
-from __future__ import annotations
-
 import random
 import zlib
 from typing import Final

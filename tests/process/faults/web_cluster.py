@@ -1,7 +1,5 @@
 """A cluster as an operator sees it: default settings, real HTTP services, the real ``dig``, and no need for root."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

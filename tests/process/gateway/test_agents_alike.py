@@ -4,8 +4,6 @@ What the agent itself answers: its services and checks and their health, mainten
 reads are compared in ``tests/interop/gateway``. Masked is what differs by nature: IDs, indexes, hashes, addresses, values of coordinates.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """``?cached`` at a client of a secure cluster whose server is lost."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Where the web console is on, in agents and processes as operators start them."""
 
-from __future__ import annotations
-
 import json
 import signal
 from pathlib import Path

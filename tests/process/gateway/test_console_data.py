@@ -1,7 +1,5 @@
 """``/v1/console`` of real processes."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Each limit of the HTTP listener can be configured, shows at its edge, and another value is taken over by a reload."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import socket

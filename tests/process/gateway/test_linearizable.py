@@ -4,8 +4,6 @@ Writers and readers use all three servers and a client agent, each over its own 
 effect, and so whether a read saw less than was certain when it began. ``ROSTRA_LINEARIZABLE_S=300`` makes it longer.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import threading

@@ -1,7 +1,5 @@
 """Clients that ask too much of real agents: all descriptors, high rates, long lists, large transactions."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import re

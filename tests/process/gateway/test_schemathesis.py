@@ -1,7 +1,5 @@
 """schemathesis, from the API's own description: whatever it makes up, well-formed or not, is answered, and never with a failure of ours."""
 
-from __future__ import annotations
-
 import os
 import warnings
 from typing import Any

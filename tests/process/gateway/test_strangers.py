@@ -1,7 +1,5 @@
 """Clients that were written for Consul work against us: Prometheus' service discovery, the library py-consul, Consul's own command."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import threading

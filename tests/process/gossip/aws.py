@@ -1,7 +1,5 @@
 """A local stand-in for AWS."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Agents for one test."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 from pathlib import Path

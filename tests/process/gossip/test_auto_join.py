@@ -1,8 +1,6 @@
 """Agents that find each other with ``exec=`` and ``provider=aws``. AWS is moto on loopback, and the instance metadata are switched off or
 come from a server of the test."""
 
-from __future__ import annotations
-
 import threading
 from contextlib import ExitStack
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Encrypted gossip: who is let in, keys that are rotated while everything runs, and what is kept on disk."""
 
-from __future__ import annotations
-
 import json
 import stat
 from pathlib import Path

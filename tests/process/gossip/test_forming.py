@@ -1,7 +1,5 @@
 """The usual ways to start servers and dev agents form one cluster."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

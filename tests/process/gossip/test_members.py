@@ -1,7 +1,5 @@
 """Members that come, go, fail, return and are forced to leave, between real agents."""
 
-from __future__ import annotations
-
 import re
 import signal
 import socket

@@ -1,7 +1,5 @@
 """Faults of a machine's network that gossip survives: each is reported, and ends with its cause."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from contextlib import ExitStack

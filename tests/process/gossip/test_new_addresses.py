@@ -1,7 +1,5 @@
 """Machines that return at other addresses, and clients whose servers are replaced."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 from functools import partial

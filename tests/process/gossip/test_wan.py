@@ -1,7 +1,5 @@
 """Two datacenters: joined at one server each, they know all servers of both."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Programs that go on asking while something is broken: each call must end in its time, well or with a clear error."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Mapping

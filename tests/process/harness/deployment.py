@@ -1,7 +1,5 @@
 """One node of rostra, whole in one process or in six, behind one interface: the same test code asks both."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace

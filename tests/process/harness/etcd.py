@@ -1,7 +1,5 @@
 """A real etcd cluster, and what its operators and its accidents do to it."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The kernel's stateful firewall on hosts of a ``Lan``. Its rules and settings exist only in their namespaces."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shutil

@@ -4,8 +4,6 @@ All use the same ports on addresses of their own. Where the network is to be cut
 address, at which a relay stands.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

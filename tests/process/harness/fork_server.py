@@ -1,8 +1,6 @@
 """Forks agents and client commands for ``prepared``. ``rostra.testing`` does the same for users' tests; here, a process may also enter a
 network namespace, or run a module of the tests."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import runpy

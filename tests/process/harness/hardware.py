@@ -1,8 +1,6 @@
 """The wall clock and the disk of one machine, for any version of rostra and without privileges. ``site/sitecustomize.py`` is the other
 half, in the processes. A state also holds for processes that start meanwhile."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import struct

@@ -1,7 +1,5 @@
 """The HTTP API as a program uses it, with a limit on every call."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

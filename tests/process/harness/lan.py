@@ -6,8 +6,6 @@ nobody: what is sent that way is lost in silence, as on a broken wire, and conne
 delayed by netem; where the kernel has none, by a link too narrow for it (a token bucket, whose queue delays, and drops what is too much).
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

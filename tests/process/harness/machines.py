@@ -1,7 +1,5 @@
 """Agents that a test configures and starts individually. Each has its own address, and all use the same ports."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """DNS as a program uses it, by dnspython."""
 
-from __future__ import annotations
-
 import dns.flags
 import dns.message
 import dns.query

@@ -1,7 +1,5 @@
 """Answers of rostra without the fields that Consul 1.8.7 does not have yet."""
 
-from __future__ import annotations
-
 from typing import Any
 
 

@@ -5,8 +5,6 @@ Each is a process of its own in every way, and runs the command's first line and
 and of examples start the command as users do.
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """How rostra is started here: the installed command, or the modules of the source roots; never with the tests' own environment."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -40,7 +40,7 @@ class History:
                     connection.request(method, path, json.dumps(transaction()) if method == "PUT" else None)
                     response = connection.getresponse()
                     body = response.read()
-                except (OSError, http.client.HTTPException):
+                except OSError, http.client.HTTPException:
                     connection.close()
                     continue
                 if response.status < 500:

@@ -6,8 +6,6 @@ datagram is known by its address, that of a connection by the process that owns 
 address.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """A replica of DNS, of the gateway or of both: one process that has only the addresses of servers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.support.ports import Ports

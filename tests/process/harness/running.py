@@ -1,7 +1,5 @@
 """A process that runs: its output as lines, its end by its own id."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -1,7 +1,5 @@
 """A server whose gossip, consensus and catalog each have an address and a data directory of their own."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """A small ext4 file system in a file, which can be frozen as for a snapshot. Needs root and loop devices."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

@@ -1,7 +1,5 @@
 """What a record of calls must show: each function returns what contradicts a promise."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import pairwise
 

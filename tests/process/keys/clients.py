@@ -3,8 +3,6 @@
 Nothing here belongs to rostra: the same clients ask the real Consul.
 """
 
-from __future__ import annotations
-
 import math
 import random
 import threading

@@ -4,8 +4,6 @@ Keys are independent objects, so each is checked alone (Herlihy and Wing 1990, s
 in the form of Lowe (Testing for linearizability, 2017): calls take effect as late as possible, only when a call that ends needs them.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Sequence

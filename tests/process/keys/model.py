@@ -1,7 +1,5 @@
 """What one key does, by the documentation of Consul's key/value store: values, compare-and-set, and a lock held by a session."""
 
-from __future__ import annotations
-
 import enum
 import math
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The keys of one server, over HTTP or over gRPC: the same calls with the same meaning."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Callable, Iterator, Sequence

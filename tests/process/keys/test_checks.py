@@ -1,7 +1,5 @@
 """The checks find what they are for."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

@@ -1,7 +1,5 @@
 """The history of keys over HTTP: beside etcd's revisions, on servers that die and are restored, and with agents of the last release."""
 
-from __future__ import annotations
-
 import base64
 import random
 from pathlib import Path

@@ -6,8 +6,6 @@ same clients ask the real Consul, which shows that they ask for no more than it 
 ``ROSTRA_CHAOS_S=300`` runs each for so many seconds; ``ROSTRA_CHAOS_SEED`` repeats the choices of a run.
 """
 
-from __future__ import annotations
-
 import os
 import random
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Values of 8 MiB on every path, and what happens to them while a process has the released version."""
 
-from __future__ import annotations
-
 import random
 from base64 import b64decode, b64encode
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The checker is itself checked: on histories that are known to be good and bad, and against trying every order."""
 
-from __future__ import annotations
-
 import itertools
 import math
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The commands and the Python client for the history of keys, against a real agent with access control."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

@@ -4,8 +4,6 @@ The baton is a key. Its writer writes a number, and the next one only when every
 last one, and no later change can wake a watcher that missed it.
 """
 
-from __future__ import annotations
-
 import random
 import threading
 import time

@@ -1,7 +1,5 @@
 """Two secure clusters on loopback addresses: the reader ``east`` and the provider ``west``. Both use the same node names."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path

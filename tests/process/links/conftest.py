@@ -1,7 +1,5 @@
 """The clusters of the link tests. ``TESTS_FULL_SIZE=1`` selects three servers on each side, and adds split servers and etcd."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

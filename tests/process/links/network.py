@@ -1,7 +1,5 @@
 """The network between a reader and a provider: TCP relays on loopback addresses, which can delay or hold all traffic."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading

@@ -1,7 +1,5 @@
 """``rostra link``, ``/v1/links`` and LinkService, at client agents of both clusters."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A link gets only what its policies show: through the reader's HTTP API, and with its certificate directly at the provider's ports."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import ssl

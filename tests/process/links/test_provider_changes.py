@@ -1,7 +1,5 @@
 """A link while the provider revokes it, rotates its secrets, restores a backup, and loses all servers."""
 
-from __future__ import annotations
-
 import re
 import uuid
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """The reader's links through a restore, ``rotate all`` and the loss of all servers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.process.admission.split_servers import load_token

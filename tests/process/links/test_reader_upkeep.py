@@ -1,7 +1,5 @@
 """The reader with an expired certificate, and with a server of the last release."""
 
-from __future__ import annotations
-
 import signal
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reads, DNS and failover across a link: while it works, during a partition, and after its end."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

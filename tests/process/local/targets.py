@@ -1,7 +1,5 @@
 """A target for HTTP checks, and the resulting statuses."""
 
-from __future__ import annotations
-
 import http.server
 
 from ..harness.deployment import Deployment

@@ -1,8 +1,6 @@
 """What an agent answers 200 to is done: the next read shows it, by HTTP and DNS, on any connection. With a process for each role, HTTP and
 DNS have views of their own, which nobody waits for: there the change is seen a moment later."""
 
-from __future__ import annotations
-
 import pytest
 
 from ..harness.deployment import Deployment

@@ -1,7 +1,5 @@
 """Checks of a real agent: every kind, seen by the catalog and by DNS, in one process and in six."""
 
-from __future__ import annotations
-
 import contextlib
 import http.server
 import socket

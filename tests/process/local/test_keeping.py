@@ -1,7 +1,5 @@
 """A node keeps what was registered with it: over restarts, reloads, a full disk and a lost leader."""
 
-from __future__ import annotations
-
 import json
 import resource
 import signal

@@ -1,7 +1,5 @@
 """Under a legacy locale, text from a file is still UTF-8, and what is typed keeps its bytes."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The ``watches`` of an agent's configuration, in one process and with the roles apart."""
 
-from __future__ import annotations
-
 import json
 import signal
 import threading

@@ -1,7 +1,5 @@
 """Checks that an agent's changes are immediately visible in HTTP and DNS."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Watch handlers that record their input."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

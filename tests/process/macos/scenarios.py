@@ -3,8 +3,6 @@
 python -m pytest --noconftest tests/process/macos/scenarios.py
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

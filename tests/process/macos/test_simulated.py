@@ -1,7 +1,5 @@
 """Runs the macOS scenarios on Linux: without the Linux-only calls, with 256 open files, and with only 127.0.0.1 on the loopback."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 Each cluster has its own bridge. Threads carry the Ethernet frames between the bridges, because not every kernel has netem.
 """
 
-from __future__ import annotations
-
 import contextlib
 import queue
 import socket

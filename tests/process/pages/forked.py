@@ -1,8 +1,6 @@
 """Takes the place of the command ``rostra`` in a terminal of a page: ``python -IS forked.py FD ARGUMENTS…``. It has the fork server of
 ``play``, at the socket FD, start the process, passes signals on to it, and ends as it does. It imports little, so that it costs little."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

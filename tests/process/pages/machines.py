@@ -1,8 +1,6 @@
 """Machines that cost nothing: network namespaces on one bridge, each with a host name, a loopback device and a /var/lib of its own.
 Only /var/lib/shared is the same on all, like a directory of a file server."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shlex

@@ -18,8 +18,6 @@
 and ``kill`` it can take the place of the text. All machines have the same working directory, and the same /var/lib/shared.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

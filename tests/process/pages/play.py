@@ -5,8 +5,6 @@ first thing that does not come out as the page says ends it with exit code 1.
 An agent that a page starts as ``rostra`` is forked, too, because most of what a start costs are its imports. Commands that end are the
 installed ones, and so is the agent of README.md, which starts ``.venv/bin/rostra``."""
 
-from __future__ import annotations
-
 import os
 import select
 import shlex

@@ -1,7 +1,5 @@
 """Starts twins, and gives them the same management token: one by gRPC, the other by HTTP."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager

@@ -1,7 +1,5 @@
 """Makes one call both ways, and compares the results, errors and effects."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The methods of the gRPC port and their fields, from the descriptors."""
 
-from __future__ import annotations
-
 import importlib
 import pkgutil
 from collections.abc import Container, Iterator

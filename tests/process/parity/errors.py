@@ -1,7 +1,5 @@
 """Decides whether a gRPC error and an HTTP response are the same refusal."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

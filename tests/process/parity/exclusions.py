@@ -1,7 +1,5 @@
 """What a run does not cover, and why. Anything else that is public and not covered fails the test."""
 
-from __future__ import annotations
-
 from typing import Final
 
 

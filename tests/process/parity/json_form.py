@@ -1,7 +1,5 @@
 """How the fields of messages look in the HTTP API. It uses none of the product's conversions."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """Records what a run has really covered, and compares that with the descriptors."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The data that calls find. Each ``reset`` function removes what earlier calls have left, and writes its records again."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat

@@ -1,7 +1,5 @@
 """Compares a gRPC response with the JSON of an HTTP response, field by field."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Iterator

@@ -1,7 +1,5 @@
 """The random calls for a group of methods that share their records."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Calls that need a fixed order, and the streams that have no read to be compared with."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

@@ -1,7 +1,5 @@
 """Direct gRPC has the results, effects and errors of the HTTP API, and its blocking calls and watches miss no change."""
 
-from __future__ import annotations
-
 import os
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Two agents with the same data, except for the IDs and indexes that each has chosen."""
 
-from __future__ import annotations
-
 import copy
 import json
 import re

@@ -1,7 +1,5 @@
 """Varies one field of a valid request."""
 
-from __future__ import annotations
-
 import enum
 import time
 from itertools import pairwise

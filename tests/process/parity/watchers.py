@@ -1,7 +1,5 @@
 """Blocking calls and watches that stay open during random writes. After each write, each must have the result of a new read."""
 
-from __future__ import annotations
-
 import queue
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """One call at one agent, by gRPC or by HTTP."""
 
-from __future__ import annotations
-
 import http.client
 import json
 from collections.abc import Mapping, Sequence

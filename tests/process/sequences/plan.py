@@ -1,7 +1,5 @@
 """The documented layouts of a split node, and the steps that a seed generates for one. Pure: the same seed gives the same steps."""
 
-from __future__ import annotations
-
 import enum
 import random
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Runs of pytest as a user has them, with agents on addresses of these tests."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -3,8 +3,6 @@
 By each name: its kind, and its parameters as name, kind and default. It starts only from the public modules, so an internal class counts
 under the attribute or method that returns it."""
 
-from __future__ import annotations
-
 import dataclasses
 import importlib
 import inspect

@@ -1,7 +1,5 @@
 """The tests of an ordinary FastAPI project, which registers itself and makes its clients when it is imported."""
 
-from __future__ import annotations
-
 import pytest
 
 pytest_plugins = ["pytester"]

@@ -1,7 +1,5 @@
 """Faults that a test can trigger: a flapping service, a clock that jumps, a network that is cut, an agent that is lost."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The pytest plugin in runs of pytest: clean agents, logs of failed tests, errors, and nothing left behind."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

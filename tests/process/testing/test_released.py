@@ -1,7 +1,5 @@
 """Programs that were written for the released ``rostra.client`` and ``rostra.testing`` run unchanged."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """TLS clients and client agents."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

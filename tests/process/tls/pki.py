@@ -1,7 +1,5 @@
 """Certificates for processes, made by the commands that a user has."""
 
-from __future__ import annotations
-
 import shutil
 from datetime import timedelta
 from pathlib import Path

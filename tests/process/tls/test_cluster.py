@@ -1,7 +1,5 @@
 """A cluster whose servers show each other certificates: who is in, who is not, and what an operator reads of it."""
 
-from __future__ import annotations
-
 import signal
 from datetime import timedelta
 from pathlib import Path

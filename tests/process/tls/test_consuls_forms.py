@@ -1,7 +1,5 @@
 """TLS as files for Consul set it up: clients without a certificate, cipher suites, and checks with the agent's certificate."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """HTTPS, the public gRPC port and DNS over TLS of one agent, asked by other programs."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Role listeners on TCP: a node in two processes whose roles meet over mutual TLS."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import grpc

@@ -8,8 +8,6 @@ for these paths whenever it has other work. After a second line, it answers with
 The counts do not depend on the load: the requests come from the agent's own loop, and the calls are also the clock of its time slices.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

@@ -1,7 +1,5 @@
 """Beside each long job, a short request takes few turns of the event loop, and no turn has much of the job."""
 
-from __future__ import annotations
-
 import json
 import socket
 import sys

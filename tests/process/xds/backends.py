@@ -1,7 +1,5 @@
 """gRPC servers that say who they are."""
 
-from __future__ import annotations
-
 import threading
 from concurrent import futures
 from typing import Any

@@ -10,8 +10,6 @@
 An environment variable has the configuration. gRPC reads it once for each process, so each zone needs a process of its own.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import threading

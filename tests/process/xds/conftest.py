@@ -1,7 +1,5 @@
 """Servers that answer, and programs that dial them by name."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The scenes that the callers of all languages run. ``dial`` starts a caller, and ``backends`` are the servers a, b and c."""
 
-from __future__ import annotations
-
 import re
 import signal
 from typing import Any

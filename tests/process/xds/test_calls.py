@@ -1,7 +1,5 @@
 """Programs that dial ``xds:///web``: which instances get their calls, while the catalog changes under them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -7,8 +7,6 @@ LEADER SERVER``, ``transfer LEADER [SERVER]``, ``snapshot SERVER``, ``install LE
 ``status``, ``log SERVER``, ``replication LEADER``. Messages are delivered only by ``deliver``, ``elect`` and ``wait``.
 """
 
-from __future__ import annotations
-
 import importlib.util
 import sys
 from collections.abc import Callable, Iterator

@@ -3,8 +3,6 @@
 The bootstrapper, the promises and the servicer are real. Gossip, the network, the disks and the leader's addition of servers are models.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

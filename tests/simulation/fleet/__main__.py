@@ -1,8 +1,6 @@
 """Prints the outcome of each combination of the given values. ROSTRA_FLEET_SEEDS=N runs N seeds of each. ROSTRA_FLEET_WEIGHT=1 runs one
 hub for each agent; by default a large fleet has 200 hubs, each of which costs the servers as much as its share of the agents."""
 
-from __future__ import annotations
-
 import argparse
 import itertools
 from dataclasses import astuple

@@ -3,8 +3,6 @@
 Logs and votes are left out: a candidate wins if one peer has lost its leader too, and the cluster counts terms and entries.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Each figure is the middle of a range of CPU time, measured at a durable server w
 one only after a new measurement.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

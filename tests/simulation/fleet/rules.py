@@ -1,7 +1,5 @@
 """Switches off one rule of failover. A rule that protects a large fleet stays only as long as a scenario fails without it."""
 
-from __future__ import annotations
-
 from unittest import mock
 
 from rostra.agent.upstream import members

@@ -4,8 +4,6 @@ Each agent watches its own node, and rarely writes, in the background. One in te
 read each second. The others are idle, but for a rare default read.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

@@ -3,8 +3,6 @@
 ``ReportScheduler`` and ``PendingStreams`` are the real ones. Topics have an index and no entries, and the network takes no time.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """A fleet survives the loss of a server. These are a few scenarios; ``python -m tests.simulation.fleet`` runs all."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ while, let through for a moment, and held back again, over and over. They themse
 The timers of such a member run on. In the paper a probe that cannot be sent holds up the next one; here it goes on to the next member each
 interval, so that a blocked member accuses more of the others than in the paper."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from msgspec import structs

@@ -3,8 +3,6 @@
 Members of a settled pool know the same. So each core's tables are a shared one, which nobody changes, and over it the core's own changes.
 """
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, ValuesView

@@ -6,8 +6,6 @@ packets, and lives through all of them when it wakes: a process that was stopped
 wait, in both directions, and its timers run on.
 """
 
-from __future__ import annotations
-
 import heapq
 import itertools
 import random

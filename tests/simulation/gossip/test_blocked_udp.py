@@ -1,7 +1,5 @@
 """Blocked UDP is found at the member that has it, and slowness or loss is never taken for it."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.gossip.swim.udp_evidence import OnlyTcp

@@ -1,7 +1,5 @@
 """Pools of real cores on a simulated network: members find together, and agree again after everything a network does to them."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 

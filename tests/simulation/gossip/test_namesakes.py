@@ -1,7 +1,5 @@
 """Two processes with one name or one node ID, and members that move."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

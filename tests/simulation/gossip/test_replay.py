@@ -1,7 +1,5 @@
 """Whoever records what an encrypted pool says, and says it again later, achieves nothing: boxes carry no time, so what is inside must."""
 
-from __future__ import annotations
-
 from rostra.common.model.members import MemberStatus
 from rostra.gossip.effects import ExchangeDone
 from rostra.gossip.serf.key_queries import KeyOperation

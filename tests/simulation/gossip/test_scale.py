@@ -1,7 +1,5 @@
 """What holds for pools of any size, at a size that a test can afford; ``benchmarks/gossip_simulation.py`` has the large ones."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Runs many seeds, or shows one sequence with the output of its commands and the log of its agents."""
 
-from __future__ import annotations
-
 import argparse
 import gc
 import sys

@@ -1,7 +1,5 @@
 """Gives the whole process the time of a virtual loop, and randomness that repeats."""
 
-from __future__ import annotations
-
 import random
 import sys
 import time

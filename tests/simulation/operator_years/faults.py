@@ -1,7 +1,5 @@
 """Faults of one machine: those that keep a client from taking new secrets, and damage to a file."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 

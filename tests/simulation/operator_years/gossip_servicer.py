@@ -1,7 +1,5 @@
 """A stand-in for gossip. Agents that know each other's addresses and share their keys see each other at once."""
 
-from __future__ import annotations
-
 import time
 
 from msgspec.structs import replace

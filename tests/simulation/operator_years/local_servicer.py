@@ -1,7 +1,5 @@
 """A stand-in for the role ``local``: it registers the node, and reports its name to commands."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

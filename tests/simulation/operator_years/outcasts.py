@@ -1,7 +1,5 @@
 """What a removed machine has, and what it tries with that."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """Builds an agent from the product's parts, and reads its state. No other module of this test uses private names of the product."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import ssl

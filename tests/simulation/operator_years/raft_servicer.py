@@ -1,7 +1,5 @@
 """A stand-in for Raft. While a voter with the whole log reaches a majority, it leads, and all that it reaches have each entry at once."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 import uuid

@@ -1,7 +1,5 @@
 """Replicas of DNS and the gateway: the product's admission and renewal, without the roles that answer."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The rules. Each function returns what contradicts its rule, or an empty text."""
 
-from __future__ import annotations
-
 import time
 from datetime import UTC, datetime
 

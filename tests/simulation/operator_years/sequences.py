@@ -1,7 +1,5 @@
 """Draws a sequence of commands from a seed, runs it, and shrinks it if it fails. The commands alone decide a run."""
 
-from __future__ import annotations
-
 import json
 import random
 

@@ -1,7 +1,5 @@
 """The machines, their network, and the operator's shell. The caller is synchronous: the agents run while it waits."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import io

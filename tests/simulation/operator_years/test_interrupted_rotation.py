@@ -1,7 +1,5 @@
 """An export between two runs of ``rostra rotate token``."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.cli.acl.objects import AccessObjects

@@ -1,7 +1,5 @@
 """Replicas come and go in a cluster with a virtual clock."""
 
-from __future__ import annotations
-
 import json
 import logging
 

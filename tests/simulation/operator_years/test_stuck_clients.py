@@ -1,7 +1,5 @@
 """A change of secrets ends although a client does not follow, in a cluster with a virtual clock."""
 
-from __future__ import annotations
-
 import pytest
 
 from .faults import closed_port, full_disk, old_epoch

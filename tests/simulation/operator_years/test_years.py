@@ -1,7 +1,5 @@
 """An operator's years keep the rules. ``ROSTRA_YEARS_SEEDS=FIRST:NAME_TERMINATOR`` chooses other seeds."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

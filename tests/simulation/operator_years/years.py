@@ -5,8 +5,6 @@ The servers are ``s1`` to ``s3``, and the clients ``c1`` to ``c3``. A machine th
 all servers have ``moved``, its address.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

@@ -1,7 +1,5 @@
 """A topic never lies, and no read misses what was committed before it began: thousands of steps for each seed, on a simulated clock."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.catalog.topics import publisher

@@ -7,8 +7,6 @@ or is dropped only after the log was put back; a read whose barrier was reached 
 nothing that the log has lost.
 """
 
-from __future__ import annotations
-
 import heapq
 import itertools
 import random
@@ -372,7 +370,7 @@ class Hub:
         try:
             read.subscriptions = [read.pins.add(self.subscriptions.get_or_add(topic, self.world.now)) for topic in read.topics]
             read.ticket = self.barriers.join(Consistency.DEFAULT, self.world.now)
-        except (NoLeader, Busy):
+        except NoLeader, Busy:
             read.give_up()
             return
         for subscription in read.subscriptions:

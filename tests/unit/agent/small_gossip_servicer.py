@@ -1,7 +1,5 @@
 """A gossip role that has pages of two entries, and streams that go on."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from typing import Any

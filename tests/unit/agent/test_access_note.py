@@ -1,7 +1,5 @@
 """The file from which a restarted consensus process learns that its catalog has access control."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """How a server leaves Raft, or hands over before it stops without leaving."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager
 from functools import partial

@@ -1,7 +1,5 @@
 """The data directory belongs to its owner, and each role's part to one process."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """Every method that a node itself answers on the public listener, from the contracts: a new method without a request here fails."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator

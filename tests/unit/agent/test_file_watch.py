@@ -1,7 +1,5 @@
 """``auto_reload_config``: which changes of files cause a reload, and when."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock

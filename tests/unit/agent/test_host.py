@@ -1,7 +1,5 @@
 """Facts about the machine: what Consul shows, as far as the machine reports it."""
 
-from __future__ import annotations
-
 import os
 import socket
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The slow timer: one wake-up for all chores, and none of them waits for it when there is news."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

@@ -1,7 +1,5 @@
 """A process runs its roles together, or not at all."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import logging

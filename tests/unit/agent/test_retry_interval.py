@@ -1,7 +1,5 @@
 """The pause between join attempts."""
 
-from __future__ import annotations
-
 import random
 from unittest.mock import AsyncMock
 

@@ -1,7 +1,5 @@
 """Files that people save manually mean the same in the encodings of all systems."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

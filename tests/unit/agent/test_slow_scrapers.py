@@ -1,7 +1,5 @@
 """The metrics port serves a slow scraper, but keeps no connection for one that has stopped reading."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

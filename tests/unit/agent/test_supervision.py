@@ -1,7 +1,5 @@
 """What is sent to the service manager during a long start, and when it is busy."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from contextlib import closing, suppress

@@ -1,7 +1,5 @@
 """The handler for syslog, against a socket of the test."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import os

@@ -1,7 +1,5 @@
 """The agent's own tokens: which one applies, and what is kept of them."""
 
-from __future__ import annotations
-
 import json
 import logging
 import stat

@@ -1,7 +1,5 @@
 """What is sent to the processes that serve DNS."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

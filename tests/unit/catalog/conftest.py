@@ -1,7 +1,5 @@
 """A catalog role between a fake consensus and a fake gossip."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -1,7 +1,5 @@
 """ConsensusService over a list: what is proposed is committed at once, unless a test pulls one of the levers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import zlib

@@ -1,7 +1,5 @@
 """GossipService as one member list that a test changes."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncGenerator, AsyncIterator

@@ -1,7 +1,5 @@
 """A catalog with access control that refuses by default, and one record of each kind."""
 
-from __future__ import annotations
-
 import itertools
 import os
 from pathlib import Path

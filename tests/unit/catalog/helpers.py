@@ -1,7 +1,5 @@
 """A catalog manually: commands at growing indexes, what topics hold, and the bytes of a state."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

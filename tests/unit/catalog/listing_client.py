@@ -1,7 +1,5 @@
 """A client for the lists of ``CatalogService``. Programs of users call them; the roles of an agent read views instead."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Final

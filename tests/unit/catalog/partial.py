@@ -1,7 +1,5 @@
 """A servicer that has some of its service's methods."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any
 

@@ -4,8 +4,6 @@ Indexes differ, because Consul's log has entries of its own; what is compared is
 indexes moved.
 """
 
-from __future__ import annotations
-
 import json
 import urllib.error
 import urllib.request

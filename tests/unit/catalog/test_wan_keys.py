@@ -1,7 +1,5 @@
 """A server changes a key of the WAN pool for a client agent only as far as its own LAN keyring shows the change."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from hashlib import sha256
 from types import SimpleNamespace

@@ -3,8 +3,6 @@
 Each catalog has a fake consensus of its own. So a test decides which servers have a leader, and which of them get a write.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import Counter

@@ -1,7 +1,5 @@
 """A small HTTP server in this process that answers as the test says and remembers what it was asked."""
 
-from __future__ import annotations
-
 import http.server
 import json
 import threading

@@ -1,7 +1,5 @@
 """An agent with prepared responses."""
 
-from __future__ import annotations
-
 import json
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """``rostra changes``: what happened, the newest last."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

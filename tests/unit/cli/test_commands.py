@@ -1,7 +1,5 @@
 """What each of the other commands asks an agent, and what it shows."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -1,7 +1,5 @@
 """Completion, asked of the real shells; zsh and fish where they are installed."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 import subprocess

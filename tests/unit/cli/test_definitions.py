@@ -1,7 +1,5 @@
 """Service definitions in files, as ``services register`` sends them."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """``rostra event``: what it sends, shows and refuses. A real Consul is asked the same in tests/interop/cli."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.cli import exits

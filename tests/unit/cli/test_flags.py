@@ -1,7 +1,5 @@
 """Flags in the style of Go's ``flag`` package."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.cli.flags import HelpRequested, Parser, key_value

@@ -1,7 +1,5 @@
 """How an agent is found and asked, and what is said when that fails."""
 
-from __future__ import annotations
-
 import contextlib
 import datetime
 import socket

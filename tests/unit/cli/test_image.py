@@ -1,7 +1,5 @@
 """The image's entry point, with temporary directories in place of the container's. The agent's own loader reads the resulting flags."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """``rostra init``."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

@@ -1,7 +1,5 @@
 """``rostra keyring`` and ``rostra rtt``: what they ask an agent, and what they show."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The table of commands, and what happens around every one of them."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """``rostra members``: rows, filters, formats, colours."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

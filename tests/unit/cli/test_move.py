@@ -1,7 +1,5 @@
 """``rostra move check`` and ``rostra move diff``."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """The advice that follows an error or a revocation."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

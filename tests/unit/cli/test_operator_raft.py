@@ -1,7 +1,5 @@
 """``rostra operator raft remove-peer`` and ``transfer-leader``: what they ask an agent, and Consul's texts."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

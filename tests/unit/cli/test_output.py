@@ -1,7 +1,5 @@
 """Output on a terminal."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

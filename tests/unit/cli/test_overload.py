@@ -1,7 +1,5 @@
 """Commands against an overloaded cluster."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.cli import http_api

@@ -1,7 +1,5 @@
 """``rostra proto``, and the options of the files that it writes."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

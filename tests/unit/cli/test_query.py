@@ -1,7 +1,5 @@
 """``rostra query``: what it asks the API, and what it shows."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """``rostra status`` prints the agent's verdicts, and has one of its own if the agent gives none."""
 
-from __future__ import annotations
-
 import io
 import json
 import re

@@ -1,7 +1,5 @@
 """``rostra watch``: what it asks, when it runs its handler, and when it gives up."""
 
-from __future__ import annotations
-
 import http.server
 import json
 import threading

@@ -1,7 +1,5 @@
 """The files that commands write are complete and durable, and no other file in the directory changes."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

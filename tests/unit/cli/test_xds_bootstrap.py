@@ -1,7 +1,5 @@
 """``rostra xds bootstrap``."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A catalog that serves blocking queries."""
 
-from __future__ import annotations
-
 import asyncio
 
 from .small_agent import Request, SmallAgent, answer

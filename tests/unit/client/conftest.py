@@ -1,7 +1,5 @@
 """A small agent, and a client that knows of nothing else."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator
 

@@ -1,7 +1,5 @@
 """An HTTP server whose responses the test writes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import ssl
@@ -89,7 +87,7 @@ class SmallAgent:
                 gone.cancel()
                 await asyncio.wait({gone})
                 writer.write(replying.result())
-        except (EOFError, OSError, Hangup):
+        except EOFError, OSError, Hangup:
             pass  # the client has closed the connection, or the test wants it closed
         finally:
             self.connections["open"] -= 1

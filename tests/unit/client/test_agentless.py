@@ -1,7 +1,5 @@
 """Registration through a gateway replica that does not know the client's address."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

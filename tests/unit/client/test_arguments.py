@@ -1,7 +1,5 @@
 """Plain mistakes work, or name the argument."""
 
-from __future__ import annotations
-
 import inspect
 import math
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Requests: connections, time limits, and what is tried again."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

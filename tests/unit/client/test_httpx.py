@@ -1,7 +1,5 @@
 """Both transports for httpx and for httpx2, against real sockets."""
 
-from __future__ import annotations
-
 import ast
 import asyncio
 import pickle

@@ -1,7 +1,5 @@
 """Locks while the agent misbehaves. How they work with real agents is in tests/process/client."""
 
-from __future__ import annotations
-
 import asyncio
 from base64 import b64encode
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Moments in histories that a real agent makes only by chance."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from datetime import datetime

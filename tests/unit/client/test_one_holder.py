@@ -1,7 +1,5 @@
 """A lock has one holder, whatever becomes of the holder's agent. Two programs at two agents, on a virtual clock."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

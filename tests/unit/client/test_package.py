@@ -1,7 +1,5 @@
 """What a program gets with ``import rostra.client``."""
 
-from __future__ import annotations
-
 import inspect
 import subprocess
 import sys

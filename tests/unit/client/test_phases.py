@@ -1,7 +1,5 @@
 """Locks, heartbeats and registrations at every phase of their timers, on a virtual clock."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress

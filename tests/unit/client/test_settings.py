@@ -1,7 +1,5 @@
 """Where the agent is: arguments, environment variables, and TLS."""
 
-from __future__ import annotations
-
 import re
 import ssl
 import urllib.parse

@@ -1,7 +1,5 @@
 """Registration without an agent, against servers with scripted responses."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator, Callable

@@ -1,7 +1,5 @@
 """Watches, and the lists behind ``choose``."""
 
-from __future__ import annotations
-
 import asyncio
 from base64 import b64encode
 from collections import Counter

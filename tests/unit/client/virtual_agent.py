@@ -1,7 +1,5 @@
 """Sessions, keys and TTL checks as an agent keeps them, on a virtual clock and without sockets. Tests sweep the phase of timers with it."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math

@@ -1,7 +1,5 @@
 """Records syncs and renames."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

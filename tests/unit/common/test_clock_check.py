@@ -1,7 +1,5 @@
 """When a difference between clocks is a trouble."""
 
-from __future__ import annotations
-
 from rostra.common.telemetry import troubles
 from rostra.common.telemetry.clock_check import BOUND_S, ClockCheck, clock_for_clients_ms
 

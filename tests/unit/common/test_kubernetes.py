@@ -1,7 +1,5 @@
 """The client for Kubernetes, with responses that the real API server gives only rarely."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from base64 import b64decode

@@ -1,7 +1,5 @@
 """Programs start with the agent's original limit of open files."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

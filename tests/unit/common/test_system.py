@@ -1,7 +1,5 @@
 """Durability on macOS. ``tests/process/macos`` tests the other differences."""
 
-from __future__ import annotations
-
 import errno
 from unittest.mock import Mock, call
 

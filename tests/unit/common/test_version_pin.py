@@ -1,7 +1,5 @@
 """A process loads no module of another installation."""
 
-from __future__ import annotations
-
 import importlib.util
 import sys
 

@@ -1,7 +1,5 @@
 """The data directory of an admitted node."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """What every test of the configuration starts from: a machine with one private address, and two ways to load."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any

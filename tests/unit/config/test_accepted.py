@@ -2,8 +2,6 @@
 
 A file may be added, and a warning reworded; what a file means is never changed, and none is refused."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

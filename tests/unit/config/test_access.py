@@ -1,7 +1,5 @@
 """The ``acl`` block: its old names, its checks, and its secrets."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """The address that an agent chooses on unusual hosts. tests/interop/addresses compares these with Consul."""
 
-from __future__ import annotations
-
 import struct
 from ipaddress import ip_interface
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """What ``-init``, ``-invite`` and ``auto_encrypt`` set, and what contradicts them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

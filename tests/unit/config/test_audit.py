@@ -1,7 +1,5 @@
 """The ``audit`` block."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import pytest

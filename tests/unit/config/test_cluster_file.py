@@ -1,7 +1,5 @@
 """What ``-init-from`` sets, by the content of its file."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import os

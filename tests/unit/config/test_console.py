@@ -1,7 +1,5 @@
 """Where the web console is, and whether it is on."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

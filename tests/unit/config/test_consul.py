@@ -1,7 +1,5 @@
 """Against the real Consul: its list of flags, and what it takes and refuses as configuration."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

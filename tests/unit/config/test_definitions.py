@@ -1,7 +1,5 @@
 """Services and checks from configuration files."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """HCL and JSON with line numbers, and syntax errors by line and column."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 

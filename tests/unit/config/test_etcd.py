@@ -1,7 +1,5 @@
 """The choice of the log, and the ``etcd`` block."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import pytest

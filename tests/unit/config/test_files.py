@@ -1,7 +1,5 @@
 """Files and directories: order, merging, and problems that name file, line and key."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Flags and variables: Go's syntax, and what is wrong with them."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Addresses: what is advertised, templates, and listeners that would collide."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from ipaddress import ip_address, ip_network
 from typing import Any

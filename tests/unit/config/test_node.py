@@ -1,7 +1,5 @@
 """The node: its name, ID, datacenter, metadata, server or client, and its data directory."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

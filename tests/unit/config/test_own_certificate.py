@@ -1,7 +1,5 @@
 """The ports for programs on an admitted node."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from .admitted_node import Load, admitted

@@ -1,7 +1,5 @@
 """A configuration file that is a pipe, as with ``-config-file <(…)``."""
 
-from __future__ import annotations
-
 import os
 
 from rostra.config import load

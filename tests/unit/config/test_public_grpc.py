@@ -1,7 +1,5 @@
 """A gRPC port that no setting mentions is no more open than the HTTP API."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable
 from ipaddress import ip_address

@@ -1,7 +1,5 @@
 """The public reference of Consul 2.1: each of its keys and flags is known, and so are the forms in which people write them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

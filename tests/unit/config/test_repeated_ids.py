@@ -1,7 +1,5 @@
 """Services that are defined twice. tests/interop/local/test_repeated_ids.py compares them with Consul, also after a reload."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Roles of a process, and where it finds those that it lacks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

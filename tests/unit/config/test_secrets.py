@@ -1,7 +1,5 @@
 """Neither the messages about a configuration nor ``/v1/agent/self`` repeat a secret, also if it is written wrongly."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """Help, the effective configuration, and what a reload may change."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,8 +1,6 @@
 """Both lists of the Consul surface (its sections 2.2 and 2.3, and the DNS settings of 3.5), written down manually: every flag and key
 works, is accepted with one warning, or is rejected by its name."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Address templates. The expected texts are those of Consul 1.8.7 on a machine with these interfaces, unless a comment says otherwise."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.config.addresses.machine import IFF_BROADCAST, IFF_LOOPBACK, IFF_MULTICAST, IFF_UP, InterfaceAddress, Machine

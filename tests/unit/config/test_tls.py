@@ -1,7 +1,5 @@
 """The ``tls`` block: sections over defaults over the keys of old, and what cannot be meant."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Durations, addresses, ports, and what is said about bad ones."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

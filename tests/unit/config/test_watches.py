@@ -1,7 +1,5 @@
 """``watches`` in a configuration."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import pytest

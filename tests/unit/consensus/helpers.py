@@ -1,7 +1,5 @@
 """Two or more real cores with a hand-driven clock, disk and network: nothing moves unless the test says so."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable
 from random import Random

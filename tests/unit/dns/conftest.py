@@ -1,7 +1,5 @@
 """A running role on ports of its own."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator, Callable

@@ -1,7 +1,5 @@
 """Sends DNS queries over UDP and TCP to a small catalog."""
 
-from __future__ import annotations
-
 import asyncio
 
 import dns.asyncquery

@@ -3,8 +3,6 @@
 It runs in a process of its own, since the library keeps its servers for the whole process.
 """
 
-from __future__ import annotations
-
 import ctypes
 import socket
 import struct

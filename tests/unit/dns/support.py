@@ -1,7 +1,5 @@
 """A catalog in a few lines: views behind a small but real Reader, and questions by dnspython."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """The nearest instances first, where the settings say so."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter

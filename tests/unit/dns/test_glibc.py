@@ -1,7 +1,5 @@
 """What the resolver of the C library finds, through a small forwarder that passes only UDP: a firewall, a port mapping, a router."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import platform

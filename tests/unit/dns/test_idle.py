@@ -1,7 +1,5 @@
 """A DNS role that gets no questions leaves its views alone."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """``QUERY.query``: the instances that a prepared query found, as records."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from functools import partial

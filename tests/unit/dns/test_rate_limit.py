@@ -1,7 +1,5 @@
 """Buckets of answers by source network."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.dns.rate_limit import MAX_NETWORKS, RateLimit, RateLimitAction, network_of

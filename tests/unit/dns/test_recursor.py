@@ -1,7 +1,5 @@
 """Names of others: forwarded for those who may, by resolvers that may fail."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -1,7 +1,5 @@
 """What a client asks about names outside of our domains, and recursors that lack EDNS or TCP."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager

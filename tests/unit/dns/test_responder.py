@@ -1,7 +1,5 @@
 """What takes long to answer holds up nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

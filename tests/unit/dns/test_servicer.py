@@ -1,7 +1,5 @@
 """DnsService over a real gRPC socket."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """TCP clients that read slowly, or send faster than the agent responds."""
 
-from __future__ import annotations
-
 from itertools import groupby
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """The role on real sockets: UDP, TCP, and what it does when it is asked too much."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import datetime

@@ -1,7 +1,5 @@
 """The gateway on a real socket, in front of the real catalog and of small services in place of the other roles."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable

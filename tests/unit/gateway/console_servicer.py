@@ -1,7 +1,5 @@
 """``ConsoleService`` with responses that a test sets, behind the real client."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Any

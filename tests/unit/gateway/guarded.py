@@ -1,7 +1,5 @@
 """A gateway with access control, in front of a real catalog."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path

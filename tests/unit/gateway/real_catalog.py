@@ -1,7 +1,5 @@
 """The real catalog role behind a small hub. Keys, sessions and queries take the way of an agent: role client, ``Servers``, servicer."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """A hub with a simple inside: the real catalog state in this process, views reloaded after each write. No stream, no leader to ask."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

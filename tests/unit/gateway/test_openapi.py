@@ -1,7 +1,5 @@
 """The description of the API is the table that serves."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from pathlib import Path

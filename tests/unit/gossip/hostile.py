@@ -1,7 +1,5 @@
 """Mutations of real packets, as an attacker or a broken network makes them, and a core to throw them at."""
 
-from __future__ import annotations
-
 import random
 import struct
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Runs gossip pools on real sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable

@@ -1,7 +1,5 @@
 """Runs gossip roles on real sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Runs work to its end that a pool does in steps."""
 
-from __future__ import annotations
-
 from typing import TypeVar
 
 from rostra.gossip.wire.serf_messages import SerfState, serf_state_steps

@@ -1,7 +1,5 @@
 """Entries of ``retry_join`` that find addresses: their syntax, their programs, and that nothing shows their secrets."""
 
-from __future__ import annotations
-
 import random
 import sys
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Which cluster a member belongs to, and when it reports two."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

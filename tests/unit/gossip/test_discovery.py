@@ -1,7 +1,5 @@
 """Finding the pool at start: known peers, addresses that must answer, addresses that are tried until they do."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Sequence

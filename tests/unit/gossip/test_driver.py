@@ -1,7 +1,5 @@
 """Streams whose peer disconnects or stalls."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """A member applies and confirms a key change only after it has stored the keyring."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Sequence

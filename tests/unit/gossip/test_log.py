@@ -1,7 +1,5 @@
 """What an operator reads: constant events with fields, and no flood whatever peers do."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

@@ -1,7 +1,5 @@
 """The pool over real sockets on the loopback interface: what other roles rely on."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Clients follow the servers that have restored their cluster. No suspicion times out in these pools."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 

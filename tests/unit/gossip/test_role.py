@@ -1,7 +1,5 @@
 """The role and GossipService over a real gRPC socket."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

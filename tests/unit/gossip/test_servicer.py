@@ -1,7 +1,5 @@
 """GossipService before a pool of any size."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Any

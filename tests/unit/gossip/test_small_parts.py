@@ -1,7 +1,5 @@
 """Keyring, files, addresses, timings, departures, admission: small parts with edges."""
 
-from __future__ import annotations
-
 import json
 import stat
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The captured packets of ``gossip-vectors.json``, and how its decoded form says what our messages say."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A node with access control: its two services of the local role, some registrations, and tokens."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncGenerator, AsyncIterator

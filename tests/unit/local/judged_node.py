@@ -1,7 +1,5 @@
 """The local role with the real state machine and the real permissions of a catalog. Use it in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from contextlib import asynccontextmanager

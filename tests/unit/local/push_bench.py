@@ -1,7 +1,5 @@
 """A local state that pushes its changes to a small catalog."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

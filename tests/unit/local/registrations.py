@@ -1,7 +1,5 @@
 """gRPC requests that register services and checks."""
 
-from __future__ import annotations
-
 from rostra.v1 import agent_pb2, catalog_pb2
 
 

@@ -1,7 +1,5 @@
 """Runs the driver of the local role."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -1,7 +1,5 @@
 """A catalog as small as it can be: this node's entries, by IDs without case as in the real one."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """A local state that is synchronised with a small catalog."""
 
-from __future__ import annotations
-
 from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus, Node, Service
 from rostra.local.anti_entropy import AntiEntropy, SyncStep
 from rostra.local.core import LocalState

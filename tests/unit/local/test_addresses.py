@@ -1,7 +1,5 @@
 """The tagged addresses that an agent adds to a service, as Consul's does."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.agent_api.rules import with_tagged_addresses

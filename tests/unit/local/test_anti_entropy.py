@@ -1,7 +1,5 @@
 """What is sent to the catalog about this node, and when."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

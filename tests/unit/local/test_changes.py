@@ -1,7 +1,5 @@
 """A change is durable before it is in force, or it has never been."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import AsyncIterator, Mapping

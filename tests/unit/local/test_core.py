@@ -1,7 +1,5 @@
 """This node's services and checks: what is registered, and what becomes of it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

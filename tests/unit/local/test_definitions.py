@@ -1,7 +1,5 @@
 """Definitions of configuration files become services and checks."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The clockwork: what is kept, what runs out of time, what is taken back."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from pathlib import Path

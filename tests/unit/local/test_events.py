@@ -1,7 +1,5 @@
 """The user events of a node: what it keeps, what its readers get, and what strangers cannot break."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import uuid

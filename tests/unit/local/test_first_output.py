@@ -1,7 +1,5 @@
 """The first output of a check reaches the catalog at once, even if the status stays. Later outputs wait."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus

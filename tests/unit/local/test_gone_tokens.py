@@ -1,7 +1,5 @@
 """A node names the services that it could not register again."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 from rostra.common.model.catalog import Node, Service

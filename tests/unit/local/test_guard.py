@@ -1,7 +1,5 @@
 """AgentService and EventService with access control: each method needs the right that Consul's endpoint needs."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A failed check reaches the catalog, or its instance leaves, whatever became of its token."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Which statuses of checks outlive the process."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

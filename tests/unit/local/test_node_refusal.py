@@ -1,7 +1,5 @@
 """An agent whose node is refused writes nothing, also at an older server that would take the rest; and all as soon as it may."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Orders for maintenance from the leader."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from types import SimpleNamespace

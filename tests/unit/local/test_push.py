@@ -1,7 +1,5 @@
 """The catalog is brought in line, whatever becomes of its leader meanwhile."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

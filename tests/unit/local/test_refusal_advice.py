@@ -1,7 +1,5 @@
 """The advice for a refused entry names the setting that its token comes from."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.model.catalog import Node, Service

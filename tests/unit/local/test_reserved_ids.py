@@ -1,7 +1,5 @@
 """The token of a service cannot take the ID of a check that belongs to the node, or to another service."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

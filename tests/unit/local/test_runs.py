@@ -1,7 +1,5 @@
 """Checks are run when they should be, beside each other, and their results arrive."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

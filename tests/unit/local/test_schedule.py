@@ -1,7 +1,5 @@
 """Checks are run when they are due: spread out at first, then an interval after the last run ended."""
 
-from __future__ import annotations
-
 import random
 
 from hypothesis import given

@@ -1,7 +1,5 @@
 """The agent's gRPC listener: what the catalog would never take is refused at once, by name, and holds up nothing else."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from types import SimpleNamespace

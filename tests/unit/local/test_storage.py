@@ -1,7 +1,5 @@
 """What was registered is there after a restart, whole or as it was before."""
 
-from __future__ import annotations
-
 import os
 import resource
 import stat

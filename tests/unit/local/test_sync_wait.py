@@ -1,7 +1,5 @@
 """A change is answered when the catalog has it. Without a catalog, it is answered after a short time and sent later."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

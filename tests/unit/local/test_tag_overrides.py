@@ -1,7 +1,5 @@
 """With ``enable_tag_override``, the catalog's tags win only over tags that it has got from this agent."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Which token each entry is written with, and what becomes of those that the catalog refuses."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 from dataclasses import dataclass

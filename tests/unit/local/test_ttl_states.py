@@ -1,7 +1,5 @@
 """The last update of a TTL check outlives the process, until its time ends."""
 
-from __future__ import annotations
-
 import logging
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A refused registration is sent again as soon as its token has the right."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.model.catalog import Deregistration

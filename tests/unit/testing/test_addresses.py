@@ -1,7 +1,5 @@
 """Addresses of agents in tests."""
 
-from __future__ import annotations
-
 import socket
 from itertools import islice
 

@@ -1,7 +1,5 @@
 """Processes that a fork server starts, here one that ends at once."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

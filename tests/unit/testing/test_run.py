@@ -1,7 +1,5 @@
 """What tests ask for, and what a failed one shows."""
 
-from __future__ import annotations
-
 from importlib.metadata import entry_points
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """A hub against fake catalogs, over a socket and within the process, and against catalogs of version 0.2."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

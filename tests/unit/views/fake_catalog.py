@@ -4,8 +4,6 @@ It serves the real contract, or that of version 0.2, over a socket or within the
 ``test_fake_catalog`` compares it with the real catalog.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """The part of a hub that ``Servers`` needs. A test moves it to another catalog."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

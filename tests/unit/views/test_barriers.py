@@ -1,7 +1,5 @@
 """The batching of barriers, on a fake clock (docs/architecture.md, "A read")."""
 
-from __future__ import annotations
-
 import itertools
 import random
 

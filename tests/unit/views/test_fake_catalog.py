@@ -1,7 +1,5 @@
 """The fake catalog and the real one answer the same script with the same messages."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -1,7 +1,5 @@
 """Whether a position belongs to the log of a server."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.model.log_position import LogPosition, Relation, Timeline

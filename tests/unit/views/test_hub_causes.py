@@ -1,7 +1,5 @@
 """The error of a request that no catalog serves names the cause."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.model.consistency import Consistency

@@ -1,7 +1,5 @@
 """A hub whose catalogs die, lag, fall silent or lose the leader."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator, Sequence

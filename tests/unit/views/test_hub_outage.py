@@ -1,7 +1,5 @@
 """Stale reads of a hub whose server fails: another one is well, the one that is left lacks some writes, or none is left."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -1,8 +1,6 @@
 """A topic never lies: whatever changes, reads, breaks and lags there are, views end equal to what the catalog holds, never
 go back on the way, and no default read misses a change that was acknowledged before it began."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

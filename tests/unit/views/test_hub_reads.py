@@ -1,7 +1,5 @@
 """Reads of a hub that lives on real streams: views, freshness, absence, waiting."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

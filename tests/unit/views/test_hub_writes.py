@@ -1,7 +1,5 @@
 """Writes through a hub: batches, retries with the same request ID, and honest fates."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import nullcontext
 

@@ -1,7 +1,5 @@
 """gRPC keeps a connection open, without pings, as long as an object of a finished call exists. So a stored error must not hold one."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import weakref

@@ -1,7 +1,5 @@
 """Requests to the servers: which one is asked, how long a request is held, and what is repeated."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable

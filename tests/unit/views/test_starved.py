@@ -1,7 +1,5 @@
 """A hub gets a server although its own process, or every server, has too much to do. It still leaves one that is dead."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """The life of topics on Watch streams, without a stream."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """A view: its order, its size, and the content that it shares with others."""
 
-from __future__ import annotations
-
 from rostra.common.model.catalog import NO_SEGMENT, Node
 from rostra.common.model.keys import KeyValue
 from rostra.common.model.topics import NODES, Entry, weight

@@ -1,7 +1,5 @@
 """A hub with two catalogs that send heartbeats at the real interval."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """The endpoints that clients share: when they are sent, and when not."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 

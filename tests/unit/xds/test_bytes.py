@@ -1,7 +1,5 @@
 """The responses are byte for byte those that Envoy's own messages give. They were made once with xds-protos 1.85.0."""
 
-from __future__ import annotations
-
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance, Weights
 from rostra.common.model.topics import Entry
 from rostra.xds.endpoints import any_instance, assign

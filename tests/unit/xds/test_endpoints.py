@@ -1,7 +1,5 @@
 """Which instances clients get. A client refuses the whole list for one bad entry, so there must never be one."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from ipaddress import ip_address
 

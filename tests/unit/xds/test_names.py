@@ -1,7 +1,5 @@
 """Names that programs dial."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.dns.core.names import ServiceName

@@ -1,7 +1,5 @@
 """The protocol of a stream."""
 
-from __future__ import annotations
-
 import pytest
 from google.protobuf.any_pb2 import Any
 

@@ -1,8 +1,6 @@
 """Builds the static files of the web console. Everything that the first page needs is inlined in it, because each further request costs a
 round trip. The other files have a hash of all files in their URL, so browsers may cache them forever."""
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 from base64 import b64encode

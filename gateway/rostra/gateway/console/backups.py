@@ -7,8 +7,6 @@ mark*, a digest of the members and secrets that the backup contains; it is compa
 To *seal* a backup is to encrypt it. ``epoch_of`` returns the generation number of a server's cluster secrets, or 0 if it announces none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Finds the certificates of the datacenter's nodes that expire soon, from the nodes' gossip tags. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -6,8 +6,6 @@ could win an election (``by_gossip``). If there is no leader, the servers' conse
 Each function returns JSON fields, in which ``can_lose`` is the number of further servers that may fail, and ``needed`` the quorum.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Container, Mapping, Sequence
 from typing import Final

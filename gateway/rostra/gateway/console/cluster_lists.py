@@ -5,8 +5,6 @@ Unlike those in ``lists``, these two combine the catalog's data with that of the
 that is empty. A *link* is a separate cluster that this one reads like a datacenter, but whose servers it cannot see.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time
@@ -129,7 +127,7 @@ class ClusterLists(EndpointGroup):
                 return await self._backends.catalog.of(datacenter).get_autopilot()
         except NoPath as error:
             raise no_path() from error
-        except (RostraError, TimeoutError):
+        except RostraError, TimeoutError:
             return None
 
     async def _election(self, servers: Sequence[Member]) -> Election | None:
@@ -146,7 +144,7 @@ class ClusterLists(EndpointGroup):
         try:
             async with asyncio.timeout(QUERY_TIMEOUT_S):
                 return (await self._backends.gossip.list_members())[0]
-        except (RostraError, TimeoutError):
+        except RostraError, TimeoutError:
             return None
 
     def _local_state(self, request: Request, members: Sequence[Member]) -> tuple[Fields, Sequence[Member], bool]:

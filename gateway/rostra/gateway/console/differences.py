@@ -1,7 +1,5 @@
 """Computes the difference between two responses of a console list, so that a watching page receives only the changes. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, Final, TypeAlias
 

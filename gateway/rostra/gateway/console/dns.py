@@ -1,7 +1,5 @@
 """Checks whether this node's DNS really responds: the state of its process and port, and the endpoint ``/v1/console/dns``."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

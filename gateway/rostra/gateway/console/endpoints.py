@@ -4,8 +4,6 @@ The web console, ``rostra status``, ``rostra explain`` and ``rostra changes`` us
 console page. Its field ``hidden`` names the resources that the token may not read completely.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Final, TypeAlias

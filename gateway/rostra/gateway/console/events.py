@@ -1,8 +1,6 @@
 """Encodes streams of text, such as server-sent events, plain or with gzip. Each event is compressed once for all its readers: its
 compressed block refers to no earlier data, so it can be inserted into any gzip stream."""
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import AsyncGenerator
 from contextlib import aclosing

@@ -3,8 +3,6 @@
 This depends only on the token's rules, not on the data. So it does not reveal whether anything is hidden, and needs no server.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rostra.common.access.levels import Level, Resource

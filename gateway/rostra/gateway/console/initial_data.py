@@ -5,8 +5,6 @@ that data in the page, which saves a round trip.
 the data itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 from urllib.parse import parse_qs, quote_plus, unquote

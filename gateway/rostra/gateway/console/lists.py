@@ -4,8 +4,6 @@ All reads are stale reads, because the console must also work in a cluster witho
 ``known_leader`` is false if it may be out of date, and ``hidden`` names the resources that the token may not read completely.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections import defaultdict
@@ -176,7 +174,7 @@ class Lists:
         try:
             async with asyncio.timeout(EXPLAIN_S):
                 return await self._dns.explain(service, instances, datacenter=datacenter)
-        except (RostraError, TimeoutError):
+        except RostraError, TimeoutError:
             return dns_pb2.ExplainResponse()
 
 

@@ -1,8 +1,6 @@
 """Converts the protobuf responses of ``ConsoleService`` to JSON values. Fields with default values are included, so that the ``.proto``
 file also describes the JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import cache
 from typing import Any, Final, TypeAlias

@@ -8,8 +8,6 @@ The modules must be formatted by ``deno fmt``, so that each ``import`` and ``exp
 no template literal that spans lines.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections import Counter

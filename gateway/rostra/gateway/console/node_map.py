@@ -1,8 +1,6 @@
 """``/v1/console/coordinates``: the network coordinates of all nodes, for the console's map. The numbers are rounded to keep the response
 small, because there may be 10,000 nodes."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from typing import Final

@@ -4,8 +4,6 @@ Paths contain names of services and keys. They are therefore never normalized, d
 page.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Parses the query parameters of ``/v1/console``. An invalid parameter gets a 400 that names it."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Queries the servers for their roles in the background, so that a hanging server does not delay the cluster page."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final, NamedTuple
@@ -65,7 +63,7 @@ class RoleReports:
             report = NoReport.OLD_VERSION
         except PermissionDenied:
             report = NoReport.DENIED
-        except (RostraError, TimeoutError):
+        except RostraError, TimeoutError:
             report = NoReport.UNREACHABLE
         finally:
             del self._queries[key]

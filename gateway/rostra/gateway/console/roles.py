@@ -5,8 +5,6 @@ is alive, and its tag ``down`` lists the roles that it has lost. A server that t
 catalog unless that is listed as down.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping, Sequence
 from typing import Final, TypeAlias

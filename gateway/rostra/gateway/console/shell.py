@@ -7,8 +7,6 @@ All URLs in the page are relative, because only the browser knows the path prefi
 console, and ``api`` that of the directory that contains ``v1/``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

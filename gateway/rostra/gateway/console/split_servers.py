@@ -1,8 +1,6 @@
 """Produces the verdicts of ``rostra status`` about *split servers*, whose roles run as processes with their own hosts or directories. A
 verdict is a state with a description and advice. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -11,8 +11,6 @@ verdict is unknown, and the others are still returned. Further terms:
 - The subject ``services`` means this node's processes, not the catalog's services.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Mapping, Sequence
@@ -127,7 +125,7 @@ class StatusEndpoint(EndpointGroup):
         try:
             async with asyncio.timeout(QUERY_TIMEOUT_S):
                 found = await self._backends.acl.admitted_nodes(only_edges=True)
-        except (RostraError, TimeoutError):
+        except RostraError, TimeoutError:
             return None
         return [
             {"name": each.name, "address": each.address, "state": each.state, "reported_ms": each.renewed_ns // 1_000_000}
@@ -141,7 +139,7 @@ class StatusEndpoint(EndpointGroup):
         try:
             async with asyncio.timeout(QUERY_TIMEOUT_S):
                 pool = (await self._backends.gossip.get_status()).pools.get(LAN)
-        except (RostraError, TimeoutError):
+        except RostraError, TimeoutError:
             return None
         return None if pool is None else pool.encrypted
 
@@ -176,7 +174,7 @@ class StatusEndpoint(EndpointGroup):
                     runners, text=f"{runners.text} The server does not support counting checks that are not being run."
                 )
             }
-        except (RostraError, TimeoutError):
+        except RostraError, TimeoutError:
             unknown = verdicts.query_failed("no server returned the number of checks that are not being run")
             return {"external": unknown if runners is None else verdicts.merged(runners, unknown)}
         connected += unrun.replicas
@@ -248,7 +246,7 @@ class StatusEndpoint(EndpointGroup):
         try:
             async with asyncio.timeout(QUERY_TIMEOUT_S):
                 return await self._backends.secrets.recovery_mark()
-        except (RostraError, TimeoutError):
+        except RostraError, TimeoutError:
             return None
 
 

@@ -4,8 +4,6 @@ The troubles of this node come from its processes, and those of other nodes from
 subject, such as network or clock. Each subject gets one verdict: a state with a description and advice.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final

@@ -4,8 +4,6 @@ A verdict is the result for one subject: a state, a description, and advice on w
 texts unchanged.
 """
 
-from __future__ import annotations
-
 import enum
 import re
 import time

@@ -7,8 +7,6 @@ same for one reader as for many, and nothing runs without readers.
 Events are not queued. A reader that missed one, because its client reads slowly, gets the whole list next.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncGenerator, Awaitable, Callable

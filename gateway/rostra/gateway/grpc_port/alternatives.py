@@ -1,7 +1,5 @@
 """Errors for the methods that generated stubs have, but the gRPC port does not serve. Each names what to use instead."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

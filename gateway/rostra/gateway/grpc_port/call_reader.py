@@ -5,8 +5,6 @@ The *hold time* is how long a request waits for a leader. ``contact`` is the ser
 call is either a *watch*, which streams changes, or a blocking read. A ``Reading`` is the current view of the topic.
 """
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Callable

@@ -4,8 +4,6 @@ A replica has no node of its own, so it registers services on *virtual nodes*: o
 without a known address. The address only selects the node; it grants no permission.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final

@@ -4,8 +4,6 @@ The status of the consensus role is not forwarded. Client agents and replicas ha
 the secrets with which servers authenticate to each other.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from typing import Any, Final

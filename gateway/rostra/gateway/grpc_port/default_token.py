@@ -1,7 +1,5 @@
 """Applies the agent's default token to gRPC calls that have no token. Streams that use it are closed when it changes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import aclosing

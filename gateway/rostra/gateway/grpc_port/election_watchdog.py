@@ -5,8 +5,6 @@ client would go on acting as the leader. The watchdog probes the session, and wa
 to.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import Any, Final

@@ -6,8 +6,6 @@ changes needs read permission on all names: with only some of them, the client's
 The internal listener for roles offers the service without this filter, because the node's own roles use it there.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import aclosing
 from typing import Any, TypeVar

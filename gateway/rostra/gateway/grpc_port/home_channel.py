@@ -5,8 +5,6 @@ Unlike ``server_channel``, it has no limits of its own, and leaves its calls run
 then fail as if the connection had broken, so that a ``HeldChannel`` retries the reads.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import Any, Final

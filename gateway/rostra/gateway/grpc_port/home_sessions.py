@@ -5,8 +5,6 @@ New sessions still default to this server's node, and each ``Elect`` stream gets
 while the stream's catalog hangs. ``Home`` tracks which catalog is in use.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, suppress

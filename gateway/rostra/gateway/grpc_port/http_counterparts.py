@@ -6,8 +6,6 @@ is refused. Most methods have fixed counterparts, which are listed in the method
 on the request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final, TypeAlias
 

@@ -1,8 +1,6 @@
 """Applies the access rules of the HTTP API to the gRPC port, if the configuration does not mention that port
 (docs/design/configuration.md). Each call is checked as its *counterparts*, the equivalent HTTP requests, would be."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterable
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """Reads a service from a hub for a gRPC call, with the permissions of its token."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -9,8 +9,6 @@ snapshot, which means that the watch could not resume. ``progress`` marks a mess
 current.
 """
 
-from __future__ import annotations
-
 import asyncio
 from bisect import bisect_right
 from collections.abc import AsyncGenerator, Callable

@@ -6,8 +6,6 @@ the name of the log that the indexes belong to; it is empty while the view has n
 confirms that the watch is current.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing
 from typing import Final

@@ -1,7 +1,5 @@
 """Resolves ``near = "_agent"`` at the gRPC port, because the catalog that serves a list does not know which agent received the request."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import grpc

@@ -4,8 +4,6 @@ The port offers the services of this process, and forwards calls for those in ot
 node. A server's gateway has a *home* catalog, that of its own server, from which its hub can fail over to another server.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
 from functools import partial

@@ -1,7 +1,5 @@
 """Logs the refused registrations and heartbeats of the gRPC port."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 

@@ -4,8 +4,6 @@
 Nothing is forwarded to an agent, because behind a load balancer the next request would reach a different one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

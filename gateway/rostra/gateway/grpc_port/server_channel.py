@@ -5,8 +5,6 @@ A unary call fails over to the next server together with the views. A stream is 
 application reopens it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager

@@ -1,8 +1,6 @@
 """Serves watches, and stale or blocking service reads, from the views of this process (docs/design/listeners.md#service-watches). Each
 datacenter has its own hub. A *link* is a separate cluster whose nodes and services this one may read like those of a datacenter."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from contextlib import aclosing, contextmanager, nullcontext
 from functools import cache, lru_cache, partial
@@ -180,7 +178,7 @@ def _suppress_view_errors(hub: Hub) -> Iterator[None]:
     """Suppresses the errors after which the catalog may still respond: there is no room for the view, or it has not arrived in time."""
     try:
         yield
-    except (Busy, ViewLate):
+    except Busy, ViewLate:
         pass
     except NotReady:
         if hub.ready and not hub.upstream:

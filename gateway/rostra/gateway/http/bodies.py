@@ -5,8 +5,6 @@ unknown field is refused by name. Unlike in Consul, nothing may follow the JSON 
 converted (``rostra.common.model.list_limits``). Invalid Unicode is replaced in free text, and refused elsewhere.
 """
 
-from __future__ import annotations
-
 import contextlib
 import types
 import typing
@@ -109,7 +107,7 @@ def _decode_fast(body: bytes, kind: type[T]) -> T | None:
         body.decode()
         decoder = _decoders.get(kind) or _decoders.setdefault(kind, msgspec.json.Decoder(kind))
         decoded: T = decoder.decode(body)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         return None
     return decoded
 

@@ -1,7 +1,5 @@
 """The size limit for a request body, and the 413 response for exceeding it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

@@ -22,8 +22,6 @@ Browsers send ``Sec-Fetch-Site`` (https://www.w3.org/TR/fetch-metadata) only if 
 pages cannot set it. ``Forwarded`` and ``X-Forwarded-Host`` are ignored, because pages can set them.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final

@@ -3,8 +3,6 @@
 Invalid bytes become ``REPLACEMENT``. ``bodies`` decides in which fields that is acceptable.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

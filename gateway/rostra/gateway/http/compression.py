@@ -1,7 +1,5 @@
 """gzip, for clients that accept it (RFC 9110, section 12.5.3)."""
 
-from __future__ import annotations
-
 import asyncio
 import zlib
 from collections.abc import AsyncGenerator, Sequence

@@ -1,7 +1,5 @@
 """Encodes JSON as Consul does: sorted map keys, Go's escapes, and for ``?pretty`` four spaces and a final line end."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

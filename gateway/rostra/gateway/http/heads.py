@@ -4,8 +4,6 @@ The parser itself is strict where two parsers could split a connection into diff
 a length beside chunks, line ends without CR, folded headers and spaces before a colon with 400.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Builds JSON responses, for endpoints that are not catalog reads."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rostra.gateway.http.encoding import indent_json

@@ -3,8 +3,6 @@
 https://developer.hashicorp.com/consul/api-docs/features/consistency and …/features/blocking
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import AsyncIterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The token that a request carries (https://developer.hashicorp.com/consul/api-docs/api-structure#authentication)."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """The response types and their wire encoding. Cached and uncached responses are both encoded here, so their bytes cannot differ."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncIterator, Sequence
 from http import HTTPStatus

@@ -4,8 +4,6 @@ Such a response gets the header ``NEEDS_TOKEN``. Watching clients hold it back i
 have removed entries from it.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Sequence
 from typing import Final

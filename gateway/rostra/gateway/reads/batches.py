@@ -6,8 +6,6 @@ barrier synchronously, and the whole batch is served right away, without a task 
 the hub shares among all reads.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Protocol

@@ -1,8 +1,6 @@
 """Determines whether a response about keys or sessions may have been filtered by ACLs. Their views do not record that, so it is derived
 from the token's rules."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rostra.common.access.caller import Caller

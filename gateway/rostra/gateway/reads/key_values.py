@@ -4,8 +4,6 @@ A response is built in two steps. A ``…_body`` function returns everything tha
 key. A ``…_response`` function turns that body into the response. So a blocking query wakes exactly when the body changes.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final

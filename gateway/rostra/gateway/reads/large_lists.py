@@ -8,8 +8,6 @@ much as they do. A ``Read`` is a prepared request; its ``results.index`` is 0 un
 read its list from the catalog. A ``Row`` holds encoded JSON, and the name of its node for ``?near``.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing

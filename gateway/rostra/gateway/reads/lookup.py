@@ -4,8 +4,6 @@ The endpoints create lookups, and ``Reads`` executes them. Two requests whose lo
 and so share a cached response.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple, TypeAlias
 

@@ -7,8 +7,6 @@ block the event loop. A ``Read`` is a prepared request, its ``ResultSet`` the ca
 topics.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

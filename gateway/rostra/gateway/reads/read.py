@@ -1,8 +1,6 @@
 """A prepared read: a ``Lookup``, which says what to render from the views, together with the options of one request. The router reuses it
 for further requests with the same URL."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from rostra.common.model.consistency import Consistency, Contact

@@ -15,8 +15,6 @@ its entries.
 ``render_in_slices``  does the same for responses that are slow to render or compress; only this one needs a task
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Mapping
@@ -247,7 +245,7 @@ class Reads:
             return await self._lists.list(
                 listing.selection, catalog.ReadOptions(read.consistency, filter=read.filter_text), only_if_large=True
             )
-        except (Unsupported, Busy, NoPath):
+        except Unsupported, Busy, NoPath:
             return None
         finally:
             self._catalog_reads -= 1

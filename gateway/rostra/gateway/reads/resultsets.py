@@ -16,8 +16,6 @@ After a rollback of the log, the views have a new *history* (the name of the log
 before are meaningless. A client that has one gets a response immediately, with a lower index.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Hashable, Sequence

@@ -7,8 +7,6 @@ left (``rostra.common.loop.time_slices``). A ``Read`` is a prepared request, and
 a copy that does not change.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Final

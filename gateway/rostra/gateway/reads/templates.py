@@ -5,8 +5,6 @@ A template holds everything that the route and the query string determine, so it
 request from the catalog, and renders the returned records. ``contact`` is the server's heartbeat, which says how fresh they are.
 """
 
-from __future__ import annotations
-
 from typing import Final, TypeAlias
 
 from msgspec import Struct

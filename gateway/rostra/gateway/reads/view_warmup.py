@@ -1,7 +1,5 @@
 """Builds the views of very large lists in the background, while the catalog serves their reads (docs/design/gateway.md#large-lists)."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from collections.abc import Hashable

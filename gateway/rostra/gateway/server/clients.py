@@ -4,8 +4,6 @@ Each blocking query needs a connection, so connections that are used for watches
 once it sends a request, so a new one is accepted as long as its address is within the sum of both limits.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import Final
 

@@ -11,8 +11,6 @@ permissions are already known, two kinds of reads run without one:
 docs/design/gateway.md#read-paths lists all paths.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from functools import partial

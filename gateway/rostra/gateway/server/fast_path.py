@@ -7,8 +7,6 @@ refuses the request, and it uses a certain read template. The *memo*, a cache th
 caches that decision. Only the name, the token and the trace headers may differ. The catalog still checks the permissions of each request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

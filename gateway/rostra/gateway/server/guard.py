@@ -4,8 +4,6 @@ Permissions on names that occur only in the body or in a record are checked wher
 state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final, TypeVar
 
@@ -98,7 +96,7 @@ class Guard:
         if route.allows_unchecked_token:
             try:
                 await callers.permissions(secret)
-            except (Unavailable, Timeout):
+            except Unavailable, Timeout:
                 # no server can check the token: continue without any permission
                 return await attempt(UNCHECKED)
         return await (callers.while_current(secret, attempt) if route.method == "GET" else attempt(await callers.permissions(secret)))

@@ -5,8 +5,6 @@ It is reused only within the second of its ``Date`` header. So a service that ha
 noticed.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from rostra.common.hints import SAVED_READS

@@ -1,8 +1,6 @@
 """The HTTP listener: the state that all connections share, the periodic check of their timeouts (the *sweep*), and their graceful
 shutdown."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine, Iterable

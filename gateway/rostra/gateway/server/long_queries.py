@@ -3,8 +3,6 @@
 A query keeps its name, filter, tags, token and headers while it waits. The limit on the number of queries covers normal heads.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from rostra.gateway.server.router import Head

@@ -10,8 +10,6 @@ The token and the tracing headers may vary between requests. A client that varie
 other clients repeat. So after several misses in a row, a connection rarely uses the memo until it has a hit again.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, TypeVar

@@ -5,8 +5,6 @@ started. The listener's *memo* recognizes repeated requests without the parser, 
 is one request with its response, and a *head* is a request line with its headers.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Mapping

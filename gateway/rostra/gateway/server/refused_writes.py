@@ -1,7 +1,5 @@
 """Finds the IDs in a refused HTTP registration or heartbeat, for the log. The body may be invalid: that can be why it was refused."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

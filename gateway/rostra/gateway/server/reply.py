@@ -1,7 +1,5 @@
 """Sends the response to one request: whole, or as a stream at the pace at which the client reads."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncGenerator, Awaitable, Callable

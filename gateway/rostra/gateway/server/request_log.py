@@ -1,7 +1,5 @@
 """The request log at level debug: one line for each completed request, like that of Consul's agent."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

@@ -5,8 +5,6 @@ applies to any name in the path. A prepared read (``Read``) is served from views
 the catalog. The ``Guard`` checks a request's token, and ``Rules`` refuses blocked endpoints.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Mapping
 from functools import partial
 from importlib import import_module

@@ -1,7 +1,5 @@
 """The checks that every request passes before its token is examined, and the headers that every response gets."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Mapping
 from typing import Final

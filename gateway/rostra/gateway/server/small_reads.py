@@ -9,8 +9,6 @@ loop iteration share one call.
 Reads that turn out to be large, or are denied, fall back to a task.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """The listening sockets of the HTTP listener."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket

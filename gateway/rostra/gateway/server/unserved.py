@@ -1,7 +1,5 @@
 """The responses for Consul's endpoints that rostra does not have. They are never 404, which clients interpret as a missing key."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from rostra.gateway.http.response import HttpResponse, text_response

@@ -5,8 +5,6 @@ A *barrier* is the leader's confirmation that the views contain every acknowledg
 current views of its topics. A query is *due* when the response differs from the one that its index identifies.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

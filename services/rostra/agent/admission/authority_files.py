@@ -3,8 +3,6 @@
 They come from the node's files, so every process of the node returns the same ones.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

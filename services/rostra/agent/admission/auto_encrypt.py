@@ -5,8 +5,6 @@ Every node also fetches the CA certificates of all servers. An *issuer* is a liv
 *admission port*, which serves these requests, and the short fingerprint of its CA.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable

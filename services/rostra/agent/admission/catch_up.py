@@ -4,8 +4,6 @@ If the secrets were rotated while the process was down, the node's gossip proces
 then *reports* to a server's admission port, which returns the current secrets. The *epoch* is their generation number.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from typing import Final

@@ -1,7 +1,5 @@
 """The external dependencies of a node's admission code (wall clock and network), which tests can replace."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from datetime import datetime
 from ssl import SSLContext

@@ -5,8 +5,6 @@ Each connection carries one line of JSON in each direction, over TLS (docs/desig
 (``Renew``) is an admitted node's request for its current credentials. A *link* is another cluster that may read this one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import ssl
@@ -171,7 +169,7 @@ async def send_request(
         raise Unavailable(f"{address}: certificate verification failed: {error.verify_message}") from None
     except OSError as error:
         raise Unavailable(f"{address}: {error.strerror or 'no response'}") from None
-    except (EOFError, ValueError, OverflowError, RecursionError, asyncio.LimitOverrunError, msgspec.DecodeError):
+    except EOFError, ValueError, OverflowError, RecursionError, asyncio.LimitOverrunError, msgspec.DecodeError:
         raise Unavailable(f"{address}: no valid response; this may not be an admission port") from None
     return raise_for_error(address, request, response)
 

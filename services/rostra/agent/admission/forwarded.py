@@ -3,8 +3,6 @@
 The ``authority`` of the cluster secrets is the CA certificate against which the servers are verified.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

@@ -7,8 +7,6 @@ A backup's metadata holds the cluster secrets, and their ``authority`` is the CA
 and its presence marks the first start as complete.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import time

@@ -5,8 +5,6 @@ The *epoch* is the generation number of the secrets. Every running server holds 
 cluster's log by a CA fingerprint or a token secret (``ClusterEvidence``).
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import uuid

@@ -1,7 +1,5 @@
 """Tracks the datacenter's servers and member names from this node's gossip, so that certificate renewal knows where to send requests."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

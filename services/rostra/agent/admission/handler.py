@@ -9,8 +9,6 @@ reads this one. A *quiet* report only fetches: the server does not record its ep
 invitations, and ``Renew`` only requests a client certificate.
 """
 
-from __future__ import annotations
-
 import logging
 from typing import TYPE_CHECKING, Final, Protocol
 

@@ -7,8 +7,6 @@ the node's certificate and gossip keys or, for a server, the cluster secrets (th
 processes of one server share; once one of them is admitted, the others need only that key.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable
@@ -262,7 +260,7 @@ def authorities_in(response: AdmissionResponse) -> list[bytes]:
     """Returns the CA certificates in the response to ``ShowAuthority``, in PEM. Returns an empty list if any of them is invalid."""
     try:
         return [first_certificate((each + PEM_FOOTER).encode()) for each in response.authority.split(PEM_FOOTER)[:-1]]
-    except (ValueError, InvalidVersion):
+    except ValueError, InvalidVersion:
         return []
 
 

@@ -6,8 +6,6 @@ so that peers that trust only an old CA can verify new certificates. The *cluste
 process is *apart* (``is_apart``) if it has its own data directory, and so has no gossip keyring files.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Callable, Sequence
@@ -134,7 +132,7 @@ class NodeKeys:
         """Returns the short fingerprint of the node's CA, as in a server's gossip tag. Empty if the node has no usable CA file."""
         try:
             return short_fingerprint(fingerprint(self.directory.authority.read_bytes()))
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             return ""
 
     def store_cluster_secrets(self, secrets: ClusterSecrets, names: CertificateNames, address: str = "") -> None:
@@ -210,7 +208,7 @@ class NodeKeys:
         except FileNotFoundError:
             authority = self.authority()
             return ClusterSecrets(authority.certificate.decode(), authority.key.decode(), (), self._settings.dns.domain)
-        except (ValueError, msgspec.DecodeError):
+        except ValueError, msgspec.DecodeError:
             raise RostraError(f"{self.directory.secrets} is corrupt: restart this server, or copy it from another server") from None
 
 

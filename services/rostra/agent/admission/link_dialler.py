@@ -5,8 +5,6 @@ certificates ("authorities") and its admission ports ("issuers"). Its ``member``
 Its ``hosts``, if any, replace those that the provider announces.
 """
 
-from __future__ import annotations
-
 import re
 import uuid
 from collections.abc import Awaitable, Callable, Sequence

@@ -5,8 +5,6 @@ new certificate, the provider's CAs ("authorities") and the addresses of its adm
 are untrusted input.
 """
 
-from __future__ import annotations
-
 import weakref
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial

@@ -3,8 +3,6 @@
 The functions perform no I/O. They inspect the ``Store`` that results from replaying the log before the server's roles start.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import NamedTuple
 

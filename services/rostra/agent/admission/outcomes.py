@@ -1,7 +1,5 @@
 """Logs and counts the outcomes of a node's certificate renewals."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from datetime import datetime

@@ -4,8 +4,6 @@ It is the only port between agents that accepts callers without a certificate. T
 size are therefore all limited.
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import logging
@@ -101,7 +99,7 @@ class AdmissionPort(Part):
                         await reader.read(1)  # the caller closes when it has the response
         except TimeoutError:
             _DROPPED.labels("too slow").inc()
-        except (OSError, EOFError, ValueError, RecursionError, asyncio.LimitOverrunError, msgspec.DecodeError):
+        except OSError, EOFError, ValueError, RecursionError, asyncio.LimitOverrunError, msgspec.DecodeError:
             _DROPPED.labels("malformed").inc()
         except Exception:
             log.exception("failed to handle admission request")  # an unauthenticated caller must not be able to stop the process

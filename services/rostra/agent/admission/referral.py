@@ -4,8 +4,6 @@ A split server runs its roles on several hosts, and only the catalog's host can 
 so ``Referral`` listens on the admission port there, and responds with the catalog's address.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import ssl

@@ -5,8 +5,6 @@ uses the directory polls the files, and loads them when they change. ``Reporter`
 server's admission port; ``AutoEncrypt`` implements Consul's ``auto_encrypt``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

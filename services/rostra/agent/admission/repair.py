@@ -9,8 +9,6 @@ of Consul's ``auto_encrypt``, and ``admission.issues`` marks a server, which has
 operator supplies with ``-node-key-file``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Sequence
@@ -239,7 +237,7 @@ def is_intact(file: Path, read: Callable[[bytes], object]) -> bool:
     """Whether the file exists and ``read`` accepts its content. Raises ``OSError`` if the file cannot be read."""
     try:
         read(file.read_bytes())
-    except (FileNotFoundError, ValueError, msgspec.DecodeError):
+    except FileNotFoundError, ValueError, msgspec.DecodeError:
         return False
     return True
 

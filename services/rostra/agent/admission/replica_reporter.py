@@ -4,8 +4,6 @@ A replica (an "edge") runs DNS or the gateway without gossip, so only these mess
 the replicated log and fetches its credentials. A *heartbeat* between reports is tracked only in the leader's memory.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math
@@ -62,7 +60,7 @@ class ReplicaReporter(Reporter):
         self._next_heartbeat_at = now + HEARTBEAT_S
         try:
             await self._send_report(is_heartbeat=True)
-        except (RostraError, OSError):
+        except RostraError, OSError:
             self._next_report_at = now  # a report is retried, logs its failures, and works with every version
 
     def _replica_state(self) -> str:

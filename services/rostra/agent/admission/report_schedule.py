@@ -5,8 +5,6 @@ of the cluster secrets that the node holds. Servers announce their epoch in a go
 that grows with the cluster, so that they do not overload the port.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Set
 from typing import Final

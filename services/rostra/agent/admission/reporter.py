@@ -9,8 +9,6 @@ node's gossip process. A *trouble* is a persistent problem that ``rostra status`
 epoch and the servers' addresses.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

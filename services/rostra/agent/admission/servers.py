@@ -4,8 +4,6 @@ An admission port is where a server admits nodes and renews their credentials. A
 these ports only through its settings and its invitation.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -108,5 +106,5 @@ async def _resolve(entry: str, port: int) -> list[Address]:
             found = await Finder(entry, "lan").find()
             return await _resolve_all(random.sample(found, min(len(found), MAX_AUTO_JOIN_ADDRESSES)), port)
         return await resolve(entry, port)
-    except (BadRequest, Unavailable):
+    except BadRequest, Unavailable:
         return []

@@ -4,8 +4,6 @@ The writer is normally the process with gossip. With ``-node-key-file``, the pro
 then writes its own files. That flag gives them one shared private key (``node_key``). An *observer* is an additional, read-only catalog.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

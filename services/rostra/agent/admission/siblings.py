@@ -4,8 +4,6 @@ A split server runs its roles on several hosts, each with its own copy of the se
 secrets) only when all its running processes have it. Otherwise a rotation could lock one of them out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from rostra.common.model.processes import ProcessState

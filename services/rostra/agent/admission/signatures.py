@@ -6,8 +6,6 @@ next cluster secrets in the name of an honest node.
 The signature covers the public key of the receiving server, so that server cannot replay the request to another one.
 """
 
-from __future__ import annotations
-
 from typing import TypeVar
 
 from cryptography import x509

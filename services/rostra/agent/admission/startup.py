@@ -12,8 +12,6 @@ The ``node_key`` (``-node-key-file``) is a private key that all processes of one
 directory is not that of gossip. A *replica* or *edge* is a DNS or gateway process without a node; it is admitted anew at every start.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import shlex

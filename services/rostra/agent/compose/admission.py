@@ -1,7 +1,5 @@
 """Builds the admission port of a server, which admits nodes and issues their certificates, and the catalog's settings for it."""
 
-from __future__ import annotations
-
 from rostra.agent.admission.handler import AdmissionHandler
 from rostra.agent.admission.keys import NodeKeys, with_new_authority
 from rostra.agent.admission.referral import CatalogPort

@@ -7,8 +7,6 @@ Offers: CatalogService, CatalogStreamService, KeyValueService, SessionService, R
         QueryService, ConsoleService, SnapshotService, SecretsService and LinkService; with ACLs, AclService and AclReplicationService.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final

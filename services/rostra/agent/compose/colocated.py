@@ -1,7 +1,5 @@
 """The argument of the gateway's builder: the other services in the same process, which the gateway can call directly."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from msgspec import Struct, field

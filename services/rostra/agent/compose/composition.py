@@ -5,8 +5,6 @@ skipped. Each builder returns *parts*: objects that the process starts, runs and
 to no node. ``node.node.own`` describes this process to the node's other processes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from importlib import import_module

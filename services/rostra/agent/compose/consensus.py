@@ -5,8 +5,6 @@ Ports:  ``ports.server`` (8300), which ``rostra.agent.listeners`` opens, because
 Offers: ConsensusService, and RaftService unless the log is on etcd.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

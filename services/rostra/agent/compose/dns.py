@@ -5,8 +5,6 @@ Ports:  ``ports.dns`` (8600, UDP and TCP) and ``ports.dns_tls``.
 Offers: DnsService.
 """
 
-from __future__ import annotations
-
 import json
 import os
 

@@ -1,8 +1,6 @@
 """Builds the consensus role for a log stored in etcd. Also reads the etcd credentials, and renames a former Raft log, so that it is not
 used again."""
 
-from __future__ import annotations
-
 import logging
 import random
 import ssl

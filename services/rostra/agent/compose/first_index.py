@@ -5,8 +5,6 @@ starts above every index that the lost cluster can have reached, and a restore *
 index, or at 1.
 """
 
-from __future__ import annotations
-
 import time
 
 from rostra.common.model.first_index import NO_BACKUP, BackupPoint, clock_index, first_index

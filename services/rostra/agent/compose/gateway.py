@@ -8,8 +8,6 @@ Ports:  ``ports.http`` (8500), ``ports.https`` and ``ports.grpc`` (8502).
 Offers: NodeService and AggregatedDiscoveryService. Its gRPC port also has the public methods of all other services.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from importlib import import_module

@@ -2,8 +2,6 @@
 have their default number; if such a port is taken, it opens once it is free. ``follows_http`` means that the HTTP access restrictions also
 apply to gRPC."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from rostra.agent.context import socket_ownership

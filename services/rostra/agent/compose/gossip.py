@@ -6,8 +6,6 @@ Ports:  ``ports.serf_lan`` (8301) and, on servers, ``ports.serf_wan`` (8302), bo
 Offers: GossipService.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping, Sequence
 from functools import partial

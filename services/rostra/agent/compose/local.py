@@ -6,8 +6,6 @@ Ports:  none.
 Offers: AgentService and EventService.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from functools import partial

@@ -6,8 +6,6 @@ that persists becomes a *trouble*, a problem that ``rostra status`` shows. A ``n
 server share. Such a process is *apart* if it has its own data directory.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 A replica serves GossipService by reading the members from a server, and reports its own presence to the servers.
 """
 
-from __future__ import annotations
-
 from rostra.agent.compose.views import Views
 from rostra.agent.context import Component, ProcessContext
 from rostra.agent.control import Control

@@ -5,8 +5,6 @@ catalog. A process of a split server (whose roles run in separate processes) pre
 change counter that another process publishes in shared memory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final

@@ -7,8 +7,6 @@
 Unknown fields are ignored. The read functions raise ``ValueError``, whose message never quotes a value from the file.
 """
 
-from __future__ import annotations
-
 import hashlib
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -138,7 +136,7 @@ def _definition(written: dict[str, Any]) -> CheckDefinition:
     try:
         thresholds = msgspec.convert({ours: written.get(theirs) or 0 for ours, theirs in _THRESHOLDS.items()}, dict[str, int])
         definition = _converted(CheckDefinition, written)
-    except (ValueError, msgspec.ValidationError):
+    except ValueError, msgspec.ValidationError:
         return CheckDefinition()
     return replace(definition, h2ping_plaintext=bool(definition.h2ping) and not written.get("H2PingUseTLS"), **thresholds)
 
@@ -146,7 +144,7 @@ def _definition(written: dict[str, Any]) -> CheckDefinition:
 def _decoded(content: bytes, kind: type[File]) -> File:
     try:
         return msgspec.json.decode(content, type=kind)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         raise ValueError(_CORRUPT) from None
 
 
@@ -156,7 +154,7 @@ def _converted(kind: type[Record], written: dict[str, Any]) -> Record:
         return from_consul(kind, msgpack.unpackb(msgpack.packb(written), raw=True))
     except InvalidField as error:
         raise ValueError(f"cannot read field {error}") from None
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise ValueError(_CORRUPT) from None
 
 

@@ -5,8 +5,6 @@ rename comes last, so an interrupted run can simply be repeated. The *takeover* 
 lists their digests and the files that it skipped.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

@@ -1,7 +1,5 @@
 """Reads the services, checks and TTL heartbeats in a Consul agent's data directory, and decides which of them rostra can import."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TypeVar

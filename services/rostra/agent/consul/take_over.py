@@ -5,8 +5,6 @@ After a crash, the next start repeats the import. After the rename nothing is im
 not return. This import is called the *takeover*. Throughout, ``own`` is rostra's subdirectory, and its parent is Consul's data directory.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import hashlib
@@ -91,7 +89,7 @@ def require_stopped(directory: Path) -> None:
 def read_receipt(own: Path) -> Receipt:
     try:
         return msgspec.json.decode((own / RECEIPT).read_bytes(), type=Receipt)
-    except (FileNotFoundError, msgspec.DecodeError):
+    except FileNotFoundError, msgspec.DecodeError:
         return Receipt()
 
 

@@ -4,8 +4,6 @@ The server periodically reads from its own catalog through that address, as anot
 ``-bind`` or ``-catalog``. It matters most when consensus runs on another host than gossip, which announces the address.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

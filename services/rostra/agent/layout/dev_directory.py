@@ -4,8 +4,6 @@ It holds their sockets, the node ID and the registered services, so that any one
 the processes is running.
 """
 
-from __future__ import annotations
-
 import fcntl
 import logging
 import os
@@ -92,7 +90,7 @@ def _empty_if_unused(path: Path, descriptor: int) -> bool:
         if not os.path.samestat(os.fstat(descriptor), path.lstat()):
             return False
         os.close(lock_file(path / "node.lock"))  # processes of version 0.8 lock this file instead
-    except (BlockingIOError, Taken):
+    except BlockingIOError, Taken:
         return False
     for entry in path.iterdir():
         if entry.is_dir() and not entry.is_symlink():

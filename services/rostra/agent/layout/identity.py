@@ -6,8 +6,6 @@ cluster is *pinned*: gossip has stored its ID as the only one to accept. The fac
 run.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -8,8 +8,6 @@ a second process with it is *refused* until its predecessor stops. A server is *
 key* is a private key that all processes of one server share.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Collection, Mapping
 from typing import Final

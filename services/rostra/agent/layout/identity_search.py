@@ -6,8 +6,6 @@ also waits for its predecessor to stop. ``identity_rules`` makes the decisions. 
 if it was set up again with a new cluster. Gossip *pins* a server's cluster ID by storing it as the only one to accept.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -193,7 +191,7 @@ class IdentitySearch:
         stub = ProcessServiceStub(self._wiring.unaddressed("gossip"))
         try:
             listed: GetListResponse = await response_of(stub.GetList(GetListRequest(), timeout=RESPONSE_TIMEOUT_S))
-        except (Unsupported, PermissionDenied):
+        except Unsupported, PermissionDenied:
             return None
         return listed
 
@@ -290,7 +288,7 @@ def stored_facts(file: Path, settings: Settings) -> NodeFacts | None:
         shares_directory = settings.roles.gossip[0].startswith(UNIX) and (directory / "gossip.lock").exists()
         if shares_directory and (directory / "node-id").read_text().strip() != facts.identity.id:
             return None
-    except (OSError, ValueError, msgspec.DecodeError):
+    except OSError, ValueError, msgspec.DecodeError:
         return None
     return replace(facts, has_log=facts.has_log and not settings.etcd.is_on and (directory / "consensus" / "log.mdb").exists())
 

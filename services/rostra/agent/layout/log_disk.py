@@ -1,7 +1,5 @@
 """Measures the free space on the Raft log's disk for ``rostra status``, which otherwise sees only the disk of the local role."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Detects that this process cannot reach another role of its node, and names the flag to set (docs/design/processes.md#a-missing-flag)."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

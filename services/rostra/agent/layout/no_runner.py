@@ -1,7 +1,5 @@
 """Warns that ``external_checks`` has no effect on a node without the local role (docs/reference/processes.md#a-node-without-local)."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Sequence

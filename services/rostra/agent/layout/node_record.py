@@ -4,8 +4,6 @@ In an open cluster (one without admission), the leader registers each gossip mem
 has registered itself with its own token (docs/design/admission.md#members).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 from contextlib import suppress

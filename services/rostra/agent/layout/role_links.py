@@ -3,8 +3,6 @@
 The streams between roles are opened from one side only, so they do not prove that the other side can connect too.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """Serves AgentService at the gateway of a node whose local role is not deployed (docs/reference/processes.md#a-node-without-local)."""
 
-from __future__ import annotations
-
 import os
 from functools import partial
 from pathlib import Path
@@ -48,6 +46,6 @@ def _is_running(directory: Path, role: str) -> bool:
     """Whether the process whose ID is in the role's lock file is running. Testing the lock itself could make a starting process fail."""
     try:
         os.kill(int((directory / f"{role}.lock").read_text()), 0)
-    except (OSError, ValueError, OverflowError):
+    except OSError, ValueError, OverflowError:
         return False
     return True

@@ -4,8 +4,6 @@ Each call carries its intended recipient (an ``Addressee``), and any other proce
 later one is usually reported as a trouble in ``rostra status`` (docs/design/processes.md#identity-checks).
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Collection

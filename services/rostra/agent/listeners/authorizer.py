@@ -3,8 +3,6 @@
 Consensus and gossip know nothing about tokens, so each check is a call to a catalog.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -4,8 +4,6 @@ Without ACLs, this port offers the same methods as ``-grpc-addr``. But the opera
 sockets instead. Once any of them enforces ACLs, the port therefore trusts no caller as a role, and requires a token.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from rostra.agent.context import ProcessContext

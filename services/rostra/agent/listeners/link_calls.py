@@ -5,8 +5,6 @@ its member name and key. The catalog does not see that certificate, so the mark 
 marks only from a server.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing
 from typing import Any

@@ -10,8 +10,6 @@ secret *ticket*. A *link* is another cluster that may read this one, and its for
 meant for another one are refused.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterator
 from functools import cache, partial

@@ -5,8 +5,6 @@ A certificate stays valid after its node is removed, so TLS alone is not enough.
 are cancelled. A *link* is another cluster, which may call only the discovery methods. An *authority* is a CA.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
@@ -189,7 +187,7 @@ class MemberCheck:
         try:
             certificate = x509.load_pem_x509_certificate(holder.pem)
             key, node = _key_of(certificate), next(_nodes_in(certificate), "")
-        except (ValueError, UnsupportedAlgorithm, x509.DuplicateExtension, x509.UnsupportedGeneralNameType, x509.InvalidVersion):
+        except ValueError, UnsupportedAlgorithm, x509.DuplicateExtension, x509.UnsupportedGeneralNameType, x509.InvalidVersion:
             claim: MemberClaim | None = MemberClaim()
         else:
             if holder.as_link:

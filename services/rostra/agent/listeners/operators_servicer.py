@@ -3,8 +3,6 @@
 Client agents of version 0.2 use them to list servers, remove a server and transfer leadership.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from grpc import aio

@@ -3,8 +3,6 @@
 The gateway has a DNS service too, but that may have other data or another token.
 """
 
-from __future__ import annotations
-
 from rostra.agent.node.node import Node
 from rostra.agent.node.relay import ORDER_TIMED_OUT
 from rostra.common.model.dns_lookups import TIMEOUT, DnsLookups, DnsName, DnsResult

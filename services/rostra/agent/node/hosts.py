@@ -3,8 +3,6 @@
 Other nodes need these addresses if the processes do not run on gossip's host. The module performs no I/O.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

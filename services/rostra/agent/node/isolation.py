@@ -4,8 +4,6 @@ When all servers are down, every node has this problem, and thousands of tag upd
 announces it immediately, but a client does so only if gossip shows a healthy server.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from typing import Final

@@ -4,8 +4,6 @@ This process periodically reports its state on the stream. It receives the list 
 commands from another process of the node, such as reload or stop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

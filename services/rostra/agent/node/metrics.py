@@ -3,8 +3,6 @@
 ``own_metrics`` packs this process's metrics into a message, and ``metrics_of`` merges the messages from the other processes.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from typing import Any, Final

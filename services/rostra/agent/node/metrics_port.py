@@ -9,8 +9,6 @@ If several processes of a node have the same ``metrics_addr``, the first one lis
 - ``/health/connected`` additionally requires contact with a leader.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -80,7 +78,7 @@ class _HttpPort(ABC):
                 status, content_type, body = await self._respond(head.split(b" ", 2)[1])
                 headers = f"Content-Type: {content_type}\r\nContent-Length: {len(body)}\r\nConnection: close"
                 write_if_open(writer, f"HTTP/1.1 {status}\r\n{headers}\r\n\r\n".encode() + body)
-        except (TimeoutError, OSError, IndexError, asyncio.IncompleteReadError, asyncio.LimitOverrunError):
+        except TimeoutError, OSError, IndexError, asyncio.IncompleteReadError, asyncio.LimitOverrunError:
             pass  # not an HTTP request, or the client has closed the connection
         finally:
             writer.close()

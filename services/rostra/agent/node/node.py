@@ -5,8 +5,6 @@ those that it missed. An *outcome* is one process's result. ``own`` is this proc
 reports.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

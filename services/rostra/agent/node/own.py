@@ -3,8 +3,6 @@
 An *order* is a command that another process of the node sends through the gossip process, such as reload, stop or a request for metrics.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -16,8 +16,6 @@ The file ``roles.json`` keeps this state across restarts of gossip:
 Without the file, the catalog shows whether the node has had a local role.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -7,8 +7,6 @@ Time is counted in ticks of one second rather than read from a clock, so that a 
 *observer* is an additional, read-only catalog.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 from collections.abc import Collection, Iterable, Mapping

@@ -1,7 +1,5 @@
 """RoleService and its client, with which the web console of any node lists a server's roles and their processes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

@@ -3,8 +3,6 @@
 These are the *sole roles*. The node's gossip process admits the first process that reports one, and refuses later ones.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Serves the health probes while a process waits for admission or for gossip, before its roles and its metrics port exist."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Final, TypeVar

@@ -1,7 +1,5 @@
 """The private temporary directory for the key, certificate and token of a replica (DNS or gateway without a node)."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

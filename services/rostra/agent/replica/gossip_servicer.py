@@ -1,7 +1,5 @@
 """GossipService for a replica, which does not gossip: members and coordinates are read from a server's server port."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import aclosing

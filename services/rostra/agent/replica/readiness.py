@@ -5,8 +5,6 @@ all replicas from the balancer, although they can still serve stale responses. I
 because no service has instances then.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """Finds the servers for a replica (DNS or gateway without a node): first through ``-servers``, then from their member list."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -94,7 +92,7 @@ class ServersOfReplica(ServersByGossip):
                     self._unlisted.pop(address, None)
         except Unsupported as error:
             self.unusable_reason = self.unusable_reason and str(error)
-        except (NoLeader, NoServers):
+        except NoLeader, NoServers:
             pass  # no server was reached
         except RostraError as error:
             self.unusable_reason = ""  # the catalog is usable without gossip

@@ -3,8 +3,6 @@
 They have P-256 keys and Consul's names and key usages, so that both rostra and Consul agents accept them.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Sequence
 from datetime import datetime, timedelta
@@ -86,7 +84,7 @@ def has_issued(authority: x509.Certificate, certificate: x509.Certificate) -> bo
     """Whether the CA has signed the certificate directly. Raises ``UnsupportedAlgorithm`` if that cannot be verified."""
     try:
         certificate.verify_directly_issued_by(authority)
-    except (ValueError, InvalidSignature):
+    except ValueError, InvalidSignature:
         return False
     except TypeError:
         if isinstance(authority.public_key(), get_args(CertificateIssuerPublicKeyTypes)):
@@ -104,7 +102,7 @@ def read_public_key(pem: bytes) -> ec.EllipticCurvePublicKey:
     """Parses a public key in PEM. Raises ``BadRequest`` for anything but a P-256 key."""
     try:
         key = load_pem_public_key(pem)
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         key = None
     if not isinstance(key, ec.EllipticCurvePublicKey) or not isinstance(key.curve, ec.SECP256R1):
         raise BadRequest("the key must be a PEM-encoded P-256 public key", field="key")

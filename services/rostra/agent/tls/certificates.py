@@ -3,8 +3,6 @@
 A reload reads the files again. New handshakes then use the new files, and existing connections stay open.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Sequence
 from datetime import datetime

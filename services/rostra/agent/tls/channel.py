@@ -4,8 +4,6 @@ A gRPC channel can never change its credentials. So this class wraps several gRP
 on theirs, and an older channel is closed after its last call.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

@@ -6,8 +6,6 @@ there. The CA is always checked. After a failed connection, a *check* connects t
 reason. A *role listener* is the port on which a role serves the other processes of its node.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket
@@ -125,7 +123,7 @@ async def _follow_name(host: str, peer: _Peer) -> None:
     waits up to two minutes between lookups."""
     try:
         found = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         found = []
     before, peer.addresses = peer.addresses, {str(each[4][0]) for each in found}
     if peer.addresses - before:

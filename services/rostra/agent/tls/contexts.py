@@ -1,8 +1,6 @@
 """Creates ``ssl`` contexts for HTTPS, DNS over TLS and health checks, which follow reloads, and for probing another agent. ``Material`` is
 the PEM data of a certificate chain, its key and the trusted CAs ("authorities")."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """TLS credentials for gRPC. A server fetches them at each handshake; a channel keeps those it was created with."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from typing import Final, cast

@@ -5,8 +5,6 @@ certificate: its expiry, the setting that names its file (``key``) and, if it is
 (``renewed_after``).
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """Computes when certificates expire, and whether that is soon enough for a warning or a renewal. The module performs no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -82,6 +80,6 @@ def _identity(authority: Certificate) -> tuple[bytes, bytes]:
 
     try:
         key = authority.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
-    except (UnsupportedAlgorithm, ValueError):
+    except UnsupportedAlgorithm, ValueError:
         key = authority.tbs_certificate_bytes
     return authority.subject.public_bytes(), key

@@ -3,8 +3,6 @@
 All problems are reported together, and at startup rather than at the first handshake. Each names the configuration key and the file.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import stat
@@ -61,7 +59,7 @@ def etcd_lifetimes(etcd: Etcd, now: datetime) -> list[Lifetime]:
     def read(path: str) -> list[Certificate]:
         try:
             return _certificates(as_utf8(Path(path).read_bytes())) if path else []
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return []
 
     chain = read(etcd.cert_file)
@@ -190,7 +188,7 @@ def _is_for_clients(certificate: Certificate) -> bool:
 
     try:
         return ExtendedKeyUsageOID.CLIENT_AUTH in certificate.extensions.get_extension_for_class(ExtendedKeyUsage).value
-    except (ExtensionNotFound, ValueError):
+    except ExtensionNotFound, ValueError:
         return True
 
 

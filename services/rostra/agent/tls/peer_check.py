@@ -4,8 +4,6 @@ The check performs its own handshake with this agent's certificate and CAs. The 
 certificate of the peer for the connector.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl
@@ -40,7 +38,7 @@ async def check_peer(target: str, material: Material | None) -> PeerFinding:
             return await _handshake(host.strip("[]"), int(port), material)
     except ssl.SSLError as error:
         return PeerFinding(reason=_reason(error, material))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return PeerFinding()
 
 

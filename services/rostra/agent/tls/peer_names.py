@@ -1,7 +1,5 @@
 """Determines from a caller's certificate whether it is a server, another agent, or a process of this node (docs/design/tls.md#callers)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
@@ -74,7 +72,7 @@ def _have_same_key(pem: bytes, other: bytes) -> bool:
 
     try:
         return x509.load_pem_x509_certificate(pem).public_key() == x509.load_pem_x509_certificate(other).public_key()
-    except (ValueError, UnsupportedAlgorithm, x509.InvalidVersion):
+    except ValueError, UnsupportedAlgorithm, x509.InvalidVersion:
         return False
 
 

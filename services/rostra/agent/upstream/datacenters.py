@@ -4,8 +4,6 @@ Their names come from this datacenter's catalog. A datacenter is reached either 
 connection to another secure cluster, the *provider*.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Mapping, Sequence

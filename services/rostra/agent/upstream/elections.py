@@ -3,8 +3,6 @@
 Gossip alone cannot determine this, because after a restart it does not list the servers that are down.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress

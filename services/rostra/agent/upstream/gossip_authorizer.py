@@ -1,7 +1,5 @@
 """Has a catalog authorize the cluster-wide operations that this agent performs through gossip: force-leave and keyring changes."""
 
-from __future__ import annotations
-
 import secrets
 from typing import Final
 
@@ -50,7 +48,7 @@ class GossipAuthorizer:
 
         try:
             await self._servers.call_with_retries(authorize_at, RetryPolicy.AT_EACH_SERVER)
-        except (Unavailable, Timeout):
+        except Unavailable, Timeout:
             if not is_repair:
                 raise
 

@@ -5,8 +5,6 @@ Raft peers for the gateway's status endpoints. A *cluster tag* is the gossip tag
 message of a stream to a catalog, and names the server's cluster. An *upstream* is a catalog's address with its channel.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Mapping, Sequence

@@ -3,8 +3,6 @@
 They prefer the server's own catalog, the *home*, and fall back to the other servers of the same cluster while it is down.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

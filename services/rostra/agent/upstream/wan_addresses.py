@@ -4,8 +4,6 @@ Records are translated where they enter this process, in views and in the result
 addresses.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

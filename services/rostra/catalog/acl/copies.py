@@ -4,8 +4,6 @@ A *copy* is a replicated record, and has the primary's name in ``origin``. Recor
 copy has the same ID, name or secret.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Set
 from typing import Final
 

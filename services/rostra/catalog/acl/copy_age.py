@@ -4,8 +4,6 @@ A *proof* is a moment at which these copies equalled a state that the primary da
 proof decides whether the copies are stale, so staleness is detected whatever its cause.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 PROOF_VALIDITY_S: Final = 20.0

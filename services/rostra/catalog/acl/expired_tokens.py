@@ -5,8 +5,6 @@ needs a second source to confirm the date. That is either the log's time, which 
 from a while ago.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 CONFIRMATION_DELAY_S: Final = 600.0

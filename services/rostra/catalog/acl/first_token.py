@@ -4,8 +4,6 @@ After the first bootstrap, another one requires a *reset file* on the leader tha
 includes a secret.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

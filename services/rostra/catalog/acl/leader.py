@@ -4,8 +4,6 @@ The initial tokens include the configured management token. A second bootstrap n
 (https://developer.hashicorp.com/consul/docs/security/acl/acl-federated-datacenters#reset-the-acl-system).
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -1,7 +1,5 @@
 """Filters ACL records and returns them in pages. There can be 100,000 tokens, which take seconds to encode."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from msgspec import Struct

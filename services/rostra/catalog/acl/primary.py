@@ -4,8 +4,6 @@ The result then comes back through ACL replication (the module ``replica``). A r
 ``origin``. Records that were created in this datacenter earlier are still changed here.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

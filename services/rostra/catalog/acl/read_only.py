@@ -4,8 +4,6 @@ Version 0.2 cannot handle its name, so storing it raises the cluster's command l
 policy is therefore always shown, but stored only once a write needs it.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from rostra.catalog.store.access_tables import AccessTables

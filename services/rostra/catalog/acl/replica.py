@@ -7,8 +7,6 @@ A *proof* is a confirmation by the primary's leader that the copies are complete
 this is reported as a trouble (a persistent problem that ``rostra status`` shows).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -2,8 +2,6 @@
 sends the changes, and then a message with ``complete``, which says that the receiver has all records. A *level* is the version of the log
 commands that the receiver supports."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -7,8 +7,6 @@ DNS or gateway process without a node. ``_admissions`` (invitations) and ``_memb
 secure.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -6,8 +6,6 @@ a secure cluster, a token with ``invitation`` admits nodes, and one with ``membe
 the person behind an OIDC login.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from typing import Final, TypeVar
 

@@ -9,8 +9,6 @@ An *edge* or *replica* is a DNS or gateway process that runs without a node. A *
 format that all servers must support. The *log's time* is the timestamp of log entries, which can differ from the wall clock.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -3,8 +3,6 @@
 Each server announces its last backup in a gossip tag. The *recovery mark* in it identifies the members and secrets that it contains.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace

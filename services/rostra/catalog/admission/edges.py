@@ -4,8 +4,6 @@ A replica, or *edge*, is a DNS or gateway process without a node and without gos
 stored in the log, and *heartbeats*, which only the leader remembers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -5,8 +5,6 @@ is *disconnected*: it reaches an admission port, but no server port. A replica i
 ``HEARTBEAT_TIMEOUT_S``.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

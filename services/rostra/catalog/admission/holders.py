@@ -5,8 +5,6 @@ its token. An *edge* is a DNS or gateway process without a node. ``is_link`` mar
 is a reference from a token or role to a policy or role.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterator, Sequence, Set

@@ -4,8 +4,6 @@ The description says whether the invitation belongs to the files of ``rostra ini
 names. That text stops working after too many CA rotations.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from rostra.catalog.store.access_tables import AccessTables

@@ -4,8 +4,6 @@ With etcd instead of Raft, a server is a member of consensus only while it holds
 replicas (DNS and gateway processes without a node) expire by the same rule.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

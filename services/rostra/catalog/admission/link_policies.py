@@ -3,8 +3,6 @@
 A link is another cluster that may read this one, and its *record* is a token. The type ``Link`` is unrelated: it refers to a policy.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Final

@@ -5,8 +5,6 @@ invitation's policies. The type ``Link`` is unrelated: it refers to a policy. An
 its policies and the number of uses. An admitted reader sends periodic *reports*, which update its record.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 import time

@@ -4,8 +4,6 @@ A *link* lets one cluster, the *reader*, read another one, the *provider*. The p
 and removes (outbound links).
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING, Any, Final

@@ -6,8 +6,6 @@ was never admitted, and is reported as a *trouble*, a persistent problem that ``
 (``configuration.engine``), each running server holds a *lease* there. The *log's time* is the timestamp of the last log entry.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import logging

@@ -5,8 +5,6 @@ DNS or gateway process that runs without a node) or a *link* (another cluster th
 refers to a policy.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -3,8 +3,6 @@
 That token is stored on the node's disk, so anyone who takes the machine gets its permissions.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Pushes the gossip keys to clients of version 0.3 during a rotation, because these do not fetch the keys themselves."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Collection, Sequence
 

@@ -6,8 +6,6 @@ its gossip keys this way. An *edge* is a *replica* (a DNS or gateway process tha
 reads this one).
 """
 
-from __future__ import annotations
-
 import ipaddress
 import time
 

@@ -9,8 +9,6 @@ An *authority* is a CA. An *older* client runs version 0.3 and cannot fetch goss
 *trouble* is a persistent problem that ``rostra status`` shows.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -8,8 +8,6 @@ tokens and auth methods that could obtain a new secret. The *recovery mark* is a
 backup with the same mark is current.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -4,8 +4,6 @@ Each step of a rotation has an *epoch*, which every live node (a *follower*) mus
 that takes too long is *skipped*: treated as offline.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final
 

@@ -8,8 +8,6 @@ dropped. During a CA rotation the former CA stays trusted (``trusts_former``). A
 has confirmed the current step of each rotation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 

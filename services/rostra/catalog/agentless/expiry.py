@@ -7,8 +7,6 @@ Applications send their heartbeats to a *gateway replica*, a gateway process wit
 own timer has an empty check ID.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Sequence

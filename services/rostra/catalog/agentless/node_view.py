@@ -4,8 +4,6 @@ A virtual node holds the services of applications that have no agent. With this 
 does to its own node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, TypeVar
 

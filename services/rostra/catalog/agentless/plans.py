@@ -6,8 +6,6 @@ its *predecessor*, appears to be dead. *Active checks* (HTTP, TCP and so on) are
 nodes. A restore marks an instance as *unconfirmed* with a maintenance check, until a heartbeat or a registration shows that it is running.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from itertools import chain

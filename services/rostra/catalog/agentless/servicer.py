@@ -6,8 +6,6 @@ all other requests are forwarded to the leader. Each replica also sends a period
 batch of TTL heartbeats.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress

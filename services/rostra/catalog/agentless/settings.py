@@ -1,7 +1,5 @@
 """The limits of virtual nodes, which hold the services of applications that have no agent."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

@@ -7,8 +7,6 @@ A ``Plan`` is a write's command, with the number of instances and of *active che
 register at *gateway replicas*, gateway processes that run without an agent.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from typing import Final

@@ -4,8 +4,6 @@ Lines wait in a queue and a thread writes them, so a slow disk does not delay cl
 the queue. If the queue is full, further lines are dropped; the loss is counted and logged.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

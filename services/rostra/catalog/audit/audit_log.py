@@ -4,8 +4,6 @@ A write that was neither attempted nor denied, for example because there is no l
 repeats the write, perhaps through another server. Both attempts then get a line, with the same ID.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

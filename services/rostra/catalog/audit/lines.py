@@ -4,8 +4,6 @@ A line names the records that a write touches. It contains no KV values and no s
 (https://developer.hashicorp.com/consul/docs/enterprise/audit-logging).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Any, Final

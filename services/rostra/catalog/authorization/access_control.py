@@ -5,8 +5,6 @@ policies and roles; tokens with the same links share one set of permissions. A l
 ``_now``, which never wait, cannot resolve its token until that is done.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -3,8 +3,6 @@
 A link is a reference from a token or role to a policy or role.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, TypeVar
 

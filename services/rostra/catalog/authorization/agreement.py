@@ -8,8 +8,6 @@ that stream carries its mode (ACLs on, off or report-only), and the stream close
 caller claims is ignored.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

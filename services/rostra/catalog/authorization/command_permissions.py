@@ -9,8 +9,6 @@ An error never names a record that the caller may not read. If the caller lacks 
 one, so it does not reveal whether the record exists either.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, assert_never
 

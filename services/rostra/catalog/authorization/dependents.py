@@ -1,7 +1,5 @@
 """A reverse index from records to the objects that depend on them, so that a change does not need a scan of all objects. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Generic, TypeVar
 

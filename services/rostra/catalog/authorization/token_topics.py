@@ -4,8 +4,6 @@ A Watch stream follows these topics for the tokens of its subscriptions. Agents 
 *publisher* holds its current entry and notifies its listeners of changes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Collection

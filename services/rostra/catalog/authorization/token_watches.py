@@ -3,8 +3,6 @@
 The hub needs them to authorize requests locally. A change costs work only for the tokens that depend on it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Callable, Collection

@@ -4,8 +4,6 @@ The tags hold the backup report, the encryption key of ``backup.seal_to``, the c
 restored.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from typing import Final

@@ -8,8 +8,6 @@ A backup contains only the records and the autopilot configuration. Request outc
 belong to this cluster and this log.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime

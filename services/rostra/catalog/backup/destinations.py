@@ -4,8 +4,6 @@ Both classes have the same methods. A backup is first written to a draft, a temp
 only when it is complete.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import io

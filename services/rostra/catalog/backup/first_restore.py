@@ -5,8 +5,6 @@ that saved the file as an ancestor of this one, in the log. A server that restar
 the deletion remains.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -6,8 +6,6 @@ target is the recovery index, which is estimated from the backup's index and age
 The jump is one log entry that names an absolute index. It therefore happens on all servers or on none, and repeating it is harmless.
 """
 
-from __future__ import annotations
-
 import enum
 import logging
 from collections.abc import Awaitable, Callable

@@ -5,8 +5,6 @@ another cluster's backups, it writes a *note* there: a text file that marks it a
 until the operator deletes it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final, NamedTuple

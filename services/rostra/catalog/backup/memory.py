@@ -1,7 +1,5 @@
 """Checks that a backup's state fits into the memory available to this process. A restore builds it next to the current state."""
 
-from __future__ import annotations
-
 import contextlib
 import resource
 from collections.abc import Iterator

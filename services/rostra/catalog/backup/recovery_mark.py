@@ -3,8 +3,6 @@
 When the mark changes, the last scheduled backup is outdated (docs/design/backup.md#the-schedule).
 """
 
-from __future__ import annotations
-
 import hashlib
 
 import msgspec

@@ -8,8 +8,6 @@ A *replica* is a DNS or gateway process without a node. A *link* lets one cluste
 to policies and roles. The *authority* is the CA.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import Counter
 from collections.abc import Sequence

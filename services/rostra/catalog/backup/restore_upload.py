@@ -10,8 +10,6 @@ higher one raises ``Unsupported``, and the restore then falls back where it can.
 wants back. *Virtual nodes* hold the services of applications without an agent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

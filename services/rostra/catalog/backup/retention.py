@@ -4,8 +4,6 @@ The policy counts backups and days, and never measures age. Neither a long pause
 backups.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ In a secure cluster, a policy, role, auth method or binding rule that was delete
 with a flag such as ``-revive-auth-method``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rostra.catalog.store.access_tables import AccessTables, access_key

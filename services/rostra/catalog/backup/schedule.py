@@ -11,8 +11,6 @@ next to the backups of a *lost cluster*: an earlier cluster of this datacenter w
 backups were restored here are *ancestors*, and do not count as lost.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -1,7 +1,5 @@
 """Decides whether a backup is encrypted ("sealed"), to which public key, and whether it includes the cluster secrets."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Implements SnapshotService, which streams a backup to the client or restores one from it. Converts between proto and domain types."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator

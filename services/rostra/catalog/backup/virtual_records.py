@@ -5,8 +5,6 @@ without a TTL that exists only in the backup is invalidated. These corrections a
 servers of every version apply them alike.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from msgspec.structs import replace

@@ -6,8 +6,6 @@ from the list without any event. It may be alive and about to rejoin, so it coun
 Every server keeps its own countdown, so a change of leader does not restart it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable
 from typing import Final, Generic, TypeVar
 

@@ -4,8 +4,6 @@ Each admitted node has a token, called its record here. The leader acts on a gos
 the node in the catalog.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from rostra.catalog.store.access_tables import member_name

@@ -17,8 +17,6 @@ from it for ``LOST_AFTER_S``.
 A *dev agent* is a development server that keeps its data only in memory. ``due_changes`` and ``ChangeRotation`` are pure.
 """
 
-from __future__ import annotations
-
 import asyncio
 import enum
 import logging

@@ -10,8 +10,6 @@ A *missing* node is registered with ``serfHealth``, but gossip does not show it 
 its list.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

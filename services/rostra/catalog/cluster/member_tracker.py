@@ -3,8 +3,6 @@
 Every server does so, because a new leader must know which members were reaped (dropped from the list by gossip) before its election.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

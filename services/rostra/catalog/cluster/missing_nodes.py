@@ -7,8 +7,6 @@ server has gossip list them as failed, and the leader marks them critical.
 A *moved* node is one that gossip lists as alive, but at another address than the catalog has. It is contacted too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import logging

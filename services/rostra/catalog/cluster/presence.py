@@ -5,8 +5,6 @@ none is connected, a missing heartbeat says nothing about an application, and ma
 therefore removed only once their applications could have reached the leader.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter, OrderedDict
 from typing import Final

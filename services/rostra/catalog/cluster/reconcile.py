@@ -8,8 +8,6 @@ meaning that it has had time to learn of every member. Mere absence from the lis
 This module is pure; ``leader_loop`` proposes the commands.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final

@@ -4,8 +4,6 @@ A server is healthy only if both Raft and gossip show it as working, and it does
 (docs/design/fitness.md). An unknown state counts as unhealthy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

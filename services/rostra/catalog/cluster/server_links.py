@@ -3,8 +3,6 @@
 Session renewals go directly to the leader's server port, so a working log does not prove that they arrive.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

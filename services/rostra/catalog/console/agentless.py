@@ -7,8 +7,6 @@ The applications register at *gateway replicas*, gateway processes without an ag
 and has had no heartbeat or registration since.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

@@ -8,8 +8,6 @@ An effect's ``before`` and ``after`` are health states, where 0 means that the r
 state it changed.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from heapq import merge

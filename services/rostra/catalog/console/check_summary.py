@@ -3,8 +3,6 @@
 The web console's first list of services uses this summary, because querying each service separately takes three times as long.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import Final
 

@@ -3,8 +3,6 @@
 The order is: names that equal the text, names that start with it, names that contain it, and then matches in details such as metadata.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterable, Mapping
 from typing import Final, TypeAlias

@@ -4,8 +4,6 @@ It counts the current instances, and then undoes the catalog's recent changes on
 *effect*, and its ``moves`` are the instances whose state it changed, each with its state before and after.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

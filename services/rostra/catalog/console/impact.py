@@ -1,7 +1,5 @@
 """Computes, for the web console, how many usable instances each service would have left if a node stopped."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 

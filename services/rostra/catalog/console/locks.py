@@ -1,7 +1,5 @@
 """Builds the web console's list of locked keys, with the sessions that hold them."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

@@ -1,8 +1,6 @@
 """Converts the web console's rows to the protobuf messages of ConsoleService, and a request's window (filter, order and page) from its
 message."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -11,8 +11,6 @@ have no usable instance left. Maintenance is not a problem, because an operator 
 Removing a dead node also removes the services that ran only there. That fixes nothing, so they are listed as gone for a day.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Container, Mapping, Sequence
 from typing import Final

@@ -7,8 +7,6 @@ Callers that may read the same records (have the same visible set) share their r
 anything is counted.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from operator import itemgetter

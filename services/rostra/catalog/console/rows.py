@@ -3,8 +3,6 @@
 A ``HealthSummary`` is the combined result of some checks: the worst state, since when, and the reason.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final, Protocol

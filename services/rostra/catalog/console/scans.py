@@ -1,8 +1,6 @@
 """Lists instances and runs the search for the web console. There may be very many records, so each scan regularly yields to the event
 loop."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterator
 from itertools import islice
 from typing import Final

@@ -7,8 +7,6 @@ A request's *window* is its filter, order and page. An *agentless* instance belo
 other nodes. An *unrun* check is one that nothing executes.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence

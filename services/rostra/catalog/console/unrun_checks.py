@@ -4,8 +4,6 @@ Checks on nodes without an agent are executed by runners: agents that run checks
 checks on virtual nodes (those of agentless applications) count, because on other nodes an external tool may write the results.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable
 from typing import Final

@@ -3,8 +3,6 @@
 A page's cursor is a sort key, not a reference to a row. The next page is therefore correct even if the last row has changed or is gone.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable, Mapping

@@ -8,8 +8,6 @@ log. A *link* is a reference from a token or role to a policy or role. A record'
 datacenter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, TypeVar
 

@@ -3,8 +3,6 @@
 A runner is an agent that runs checks for nodes without an agent. The console and the status report show the result.
 """
 
-from __future__ import annotations
-
 from functools import cached_property
 from typing import Final
 

@@ -4,8 +4,6 @@ A frame is one record as a length-prefixed protobuf message (``rostra.common.bac
 ``record_types.RECORDS``, then by key, so a reader always finds a node before its services and checks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 

@@ -10,8 +10,6 @@ raise ``BadRequest``. Both are raised before anything changes.
   token.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

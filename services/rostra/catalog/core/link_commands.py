@@ -3,8 +3,6 @@
 This is part of the state machine, so it must be deterministic (see ``state``). ``moment`` is the index and time of the log entry.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from rostra.catalog.store.moment import Moment

@@ -4,8 +4,6 @@ This is part of the state machine, so it must be deterministic (see ``state``). 
 session, in ``session_commands``.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from rostra.catalog.store.moment import Moment

@@ -11,8 +11,6 @@ rules may be surprising:
 - A check keeps the name and tags that its service had when the check was registered.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import replace

@@ -9,8 +9,6 @@ client from exploiting an ID:
 - The audit log shows only a one-way hash of the ID (``audit_id``).
 """
 
-from __future__ import annotations
-
 import uuid
 from hashlib import blake2b
 from typing import Final, assert_never

@@ -22,8 +22,6 @@ The rules (docs/design/backup.md):
 - The current instances of virtual nodes, which have no agent to register them again, are kept (``restore_virtual``).
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Sequence
 from typing import Any, Final

@@ -9,8 +9,6 @@ reads only the two stores and that part. It therefore sees every admission and r
 snapshot.
 """
 
-from __future__ import annotations
-
 import copy
 import enum
 from collections.abc import Iterable, Mapping

@@ -7,8 +7,6 @@ A copy keeps its indexes, and the batches copy only instances that predate the r
 restore's first index is therefore a copy, and any other comes from the file, so snapshots need no additional state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Final
 

@@ -5,8 +5,6 @@ Each outcome is stored with its *subject*, a digest of what the command does to 
 therefore does not get that outcome.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable
 from typing import Final

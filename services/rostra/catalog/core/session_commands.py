@@ -10,8 +10,6 @@ A session can own its node: one group of commands creates both, and invalidating
 register in this way (``registration_servicer``).
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

@@ -11,8 +11,6 @@ Both directions work in steps of about a millisecond, so that they do not block 
 yields small pieces; ``Loader`` decodes a limited number of frames per step.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

@@ -22,8 +22,6 @@ apply commands: ``registrations``, ``key_commands``, ``session_commands``, ``que
 ``restore`` and ``restore_trust``.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

@@ -5,8 +5,6 @@ earlier ones. A failed operation does not stop the run, so that every failure is
 texts are those of Consul 1.8.7.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final, TypeAlias
 

@@ -5,8 +5,6 @@ owns the node (see ``session_commands``). When the session is no longer renewed,
 server it was connected to. The API calls such an application a "program".
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

@@ -3,8 +3,6 @@
 Each ``ListForm`` says which records an entry contains, how they are sorted, and which protobuf message represents them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import Final

@@ -1,7 +1,5 @@
 """Converts an instance to the message that lists and prepared queries return."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from rostra.common.model.catalog import ServiceInstance

@@ -1,7 +1,5 @@
 """Aggregates instances into a datacenter's usage counts and a summary of each service. The caller adds them one by one. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final
 

@@ -6,8 +6,6 @@ request's conditions. Where none is used, the permissions are still checked befo
 reveal the contents of hidden records.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from heapq import merge
 from itertools import chain

@@ -4,8 +4,6 @@ The leader notifies the agent with a gossip event. The agent then fetches its or
 memory, and are dropped when their request returns.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence

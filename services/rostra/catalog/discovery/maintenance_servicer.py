@@ -4,8 +4,6 @@ The leader authorizes the caller, and passes the request to the node's agent as 
 the order and reports the result through the same service.
 """
 
-from __future__ import annotations
-
 import contextlib
 import secrets
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Reads the entries of CatalogService's lists from the store, in key order, either whole or from a page's cursor on. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, islice, takewhile

@@ -7,8 +7,6 @@ the caller's permissions and the request's conditions; ``wanted`` is its compile
 distance from a node.
 """
 
-from __future__ import annotations
-
 import hashlib
 from bisect import bisect_right
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping

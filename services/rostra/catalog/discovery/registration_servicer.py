@@ -5,8 +5,6 @@ disconnect the application can continue on any server. Between messages, no task
 application a "program".
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
 from typing import Any, Final

@@ -4,8 +4,6 @@ A list that is read twice within ``IDLE_TIMEOUT_S`` gets a ``Listing``: its enco
 date. All tokens share the publisher of the unfiltered topic, so additional tokens add no work to writes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Each watched service is copied from the store into a ``View``. The watches can t
 them at an agent's gRPC port.
 """
 
-from __future__ import annotations
-
 import asyncio
 from weakref import WeakValueDictionary
 

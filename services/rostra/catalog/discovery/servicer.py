@@ -5,8 +5,6 @@ call, and converts between proto and domain types. ``may_hide`` in a response sa
 permissions.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import aclosing
 from typing import Any, Final

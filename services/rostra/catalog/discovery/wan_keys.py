@@ -5,8 +5,6 @@ The request carries only a digest, and the server repeats only a change that its
 server port, which may lack TLS, and a caller that is not a member of a pool cannot introduce a key, even without access control.
 """
 
-from __future__ import annotations
-
 from base64 import b64decode
 from collections.abc import Iterable
 from hashlib import sha256

@@ -5,8 +5,6 @@ downgraded. Every write has an author, so the first write after an upgrade would
 something else has raised the cluster's level.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 from typing import Final

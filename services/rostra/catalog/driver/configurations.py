@@ -3,8 +3,6 @@
 Consensus already sends the configuration every second, with its leadership report.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

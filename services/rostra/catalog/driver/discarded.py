@@ -1,8 +1,6 @@
 """Frees removed keys and replaced states incrementally. Freeing a large catalog in one step would block the event loop for 0.2 s or
 more."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import sys

@@ -6,8 +6,6 @@ name counts as a rename, so two machines with copies of one data directory would
 This is checked before the command enters the log, because every version must apply a log entry in the same way (see ``state``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 

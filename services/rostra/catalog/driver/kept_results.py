@@ -7,8 +7,6 @@ The command is changed before it is proposed, so servers of every version apply 
 command brings back an older status, and the runner then runs the check again immediately.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from rostra.catalog.core.assignments import Assignments

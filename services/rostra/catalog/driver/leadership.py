@@ -5,8 +5,6 @@ Consensus reports ``last_contact_ms``, the time since it heard from the leader, 
 applied to be that fresh. The state's *age* is the time since it was last known to be current.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -4,8 +4,6 @@ Each entry carries a monotonic time, which measures durations such as lock delay
 written.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

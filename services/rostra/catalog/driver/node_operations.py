@@ -5,8 +5,6 @@ must store its ID, so it gets the flag ``name_first`` instead. That flag needs c
 support.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec.structs import replace

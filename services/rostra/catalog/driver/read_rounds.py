@@ -6,8 +6,6 @@ consistency mode, one round is in flight while the next batch fills. The rate of
 on the rate of reads.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random
@@ -108,7 +106,7 @@ class ReadRounds:
                 index = (self.local_read_index(consistency) if read_index is None else read_index) or await self._round(consistency)
                 self._read_index = index
                 await self._applied.wait_for(index)
-        except (TimeoutError, NoLeader):
+        except TimeoutError, NoLeader:
             raise self.failure() from None
         return index
 

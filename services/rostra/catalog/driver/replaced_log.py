@@ -4,8 +4,6 @@ A catalog in its own process outlives its consensus role, which may restart with
 term, and these can then refer to a different entry. The catalog therefore requests its last entry again, and also compares its timestamp.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 
@@ -47,7 +45,7 @@ async def _last_entry_again(consensus: ConsensusClient, cluster_id: str, state: 
     try:
         async with stream, asyncio.timeout(RESPONSE_TIMEOUT_S):
             return await stream.receive()
-    except (NotReady, TimeoutError):
+    except NotReady, TimeoutError:
         return None
 
 

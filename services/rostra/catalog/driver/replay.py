@@ -1,7 +1,5 @@
 """Builds the catalog's state from a log once, for a server whose catalog role has not started. Nothing is published to watchers."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterable
 from typing import NamedTuple
 

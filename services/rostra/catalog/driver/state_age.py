@@ -4,8 +4,6 @@ Raft heartbeats alone do not show that, because they continue while a disk is fu
 therefore names the index that the leader had committed at the last contact. That contact counts only once the state has applied that index.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from typing import Final

@@ -1,7 +1,5 @@
 """Exports the health of the routes (connections) to other datacenters as metrics, and supplies the warning ``datacenter_unreachable``."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 

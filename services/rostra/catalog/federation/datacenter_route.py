@@ -8,8 +8,6 @@ An ``Upstream`` is a candidate server with its channel. ``Failover`` is in the s
 suspect. Its reasons for leaving a server are, from the mildest: the stream ``ENDED``, or the server is ``LATE``, ``BEHIND`` or ``SILENT``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -7,8 +7,6 @@ route stays open while it is unused. Servicers use the decorators at the end of 
 https://developer.hashicorp.com/consul/api-docs/catalog#list-datacenters
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import enum

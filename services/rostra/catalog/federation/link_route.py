@@ -9,8 +9,6 @@ The link's *generation* changes with its certificate and trusted CAs. ``member``
 provider's own name.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

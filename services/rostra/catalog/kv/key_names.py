@@ -3,8 +3,6 @@
 An HTTP client resolves such a name to a different key, so an operator who tried to delete it would delete the wrong one.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Callable

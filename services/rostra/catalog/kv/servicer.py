@@ -4,8 +4,6 @@ Each call is authorized with its token, and keys that the caller may not read ar
 have happened. Agents batch the reads of many clients into one GetKeys request, with a token for each key.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import aclosing

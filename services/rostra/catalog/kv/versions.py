@@ -8,8 +8,6 @@ the key and that number, and so does a page's cursor. ``is_first`` marks a chang
 has no gaps from the index ``complete_from`` on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from heapq import merge
 from itertools import chain, groupby

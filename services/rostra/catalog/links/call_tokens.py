@@ -1,8 +1,6 @@
 """Decides which of this cluster's tokens may use a link (a connection for reading another cluster), and detects when that changes while a
 call is open."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from typing import NamedTuple

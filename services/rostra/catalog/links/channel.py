@@ -5,8 +5,6 @@ other metadata. An open call is aborted when one of its tokens gains or loses th
 the provider. ``CallTokens`` watches the tokens of one call for such a change, and ``filtered`` returns a request as it may be sent.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing, closing

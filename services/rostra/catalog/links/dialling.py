@@ -3,8 +3,6 @@
 The agent implements them, in ``rostra.agent.admission.link_dialler``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Protocol
 

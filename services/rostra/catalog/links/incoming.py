@@ -5,8 +5,6 @@ A *link* is such a cluster's read-only access, and is stored here as a token. Th
 token it carries itself. Its requests are filtered, and the number of open calls is limited.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack, aclosing, contextmanager

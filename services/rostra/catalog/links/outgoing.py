@@ -5,8 +5,6 @@ and addresses, and detects a revocation (the state ``REFUSED``). A ``Dialler`` m
 ``member`` is the link's name at the provider.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -4,8 +4,6 @@ The caller of this module checks permissions, after making the state fresh. A ``
 redeems the invitation for a certificate.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re
@@ -166,5 +164,5 @@ def _fingerprint(link: ClusterLink) -> str:
     """Returns the fingerprint of the provider's CA. Empty for a corrupt record, which must still be listable and removable."""
     try:
         return fingerprint_of(link.authorities[0]).hex()
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         return ""

@@ -5,8 +5,6 @@ forwarding it, and the stream continues. ``CallTokens`` decides whether a token 
 ``filtered`` returns a request without what must not reach the provider.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import suppress

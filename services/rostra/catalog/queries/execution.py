@@ -7,8 +7,6 @@ permissions may hide instances.
 https://developer.hashicorp.com/consul/api-docs/query#failover
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import sys

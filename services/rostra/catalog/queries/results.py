@@ -1,7 +1,5 @@
 """Decides which instances a prepared query selects, and how they are sorted by distance. Pure."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping
 from typing import Final

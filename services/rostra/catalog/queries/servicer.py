@@ -1,7 +1,5 @@
 """Implements QueryService, which stores and executes prepared queries. Converts between proto and domain types."""
 
-from __future__ import annotations
-
 import random
 import uuid
 from typing import Any

@@ -5,8 +5,6 @@ does not block the event loop. A ``Selection`` is a topic with the request's con
 permissions to each page, and a ``Contact`` says how fresh the state was.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncGenerator, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Splits lists of records into pages of limited size, and sorts them as a view would. Pure."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain, islice

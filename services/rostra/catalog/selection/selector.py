@@ -5,8 +5,6 @@ the caller's permissions and the request's conditions to each page. ``FilterFiel
 own records (``OWN``), an instance without its checks (``CATALOG_SERVICE``), or a check (``CHECK``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import chain, repeat
 from operator import attrgetter

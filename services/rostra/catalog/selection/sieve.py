@@ -3,8 +3,6 @@
 The permissions come first; otherwise a filter could reveal the contents of hidden records.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import TypeVar

@@ -5,8 +5,6 @@ streams. A result of None means that the read is too large, or that its token is
 ordinary read, which handles these cases.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

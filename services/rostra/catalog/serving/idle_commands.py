@@ -5,8 +5,6 @@ effect ("idle"), and are handled without the log. The only exception, as in Cons
 authorized by knowing the ID of the query or of a session.
 """
 
-from __future__ import annotations
-
 from rostra.catalog.core.query_commands import check_set_query, unknown_query
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.core.transactions import rolled_back

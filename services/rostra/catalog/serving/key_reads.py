@@ -3,8 +3,6 @@
 Each result reflects a single moment, even if it is sent in parts while the state changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain, groupby, islice
 from operator import attrgetter

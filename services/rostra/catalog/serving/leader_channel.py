@@ -1,7 +1,5 @@
 """Connects a follower to the current leader, for requests that only the leader can serve."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final, TypeVar

@@ -1,7 +1,5 @@
 """The components of a catalog that its gRPC servicers share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec import Struct

@@ -6,8 +6,6 @@ the log to the state. The *read index* is the log index that it must have applie
 yet.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress

@@ -1,7 +1,5 @@
 """The base class of the catalog's gRPC servicers, which gives them access to the state and to the shared components."""
 
-from __future__ import annotations
-
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import FreshReads

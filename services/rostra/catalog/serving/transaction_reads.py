@@ -3,8 +3,6 @@
 As in Consul, a hidden record is omitted from the results, and the positions of the others shift.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from rostra.catalog.store.store import Store

@@ -5,8 +5,6 @@ A command on a record that does not exist, such as destroying an unknown session
 then recorded as the write's author.
 """
 
-from __future__ import annotations
-
 from rostra.catalog.audit.audit_log import CLIENT_LEFT
 from rostra.catalog.authorization.command_permissions import check_command
 from rostra.catalog.core.results import CommandOutcome

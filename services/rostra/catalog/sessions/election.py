@@ -4,8 +4,6 @@ An elected candidate must know that it no longer leads before another server let
 its TTL from the moment when it sent the renewal. The Raft leader counts it from the moment when it received the renewal, which is later.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Awaitable, Callable

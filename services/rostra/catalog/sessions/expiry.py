@@ -9,8 +9,6 @@ belongs to no node), so the timers of virtual nodes and of their sessions also s
 the total time by which they were held back.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ The renewals that a follower collects within a short time are sent in one reques
 call costs the leader more than the renewal itself.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final, TypeAlias
 

@@ -5,8 +5,6 @@ Converts between protobuf messages and domain types. Followers forward renewals 
 whenever that changes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from collections.abc import AsyncIterator, Awaitable, Coroutine, Iterable, Sequence

@@ -3,8 +3,6 @@
 Postponing only updates a dictionary. The outdated heap entry is corrected when it reaches the top.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 from collections.abc import Iterator

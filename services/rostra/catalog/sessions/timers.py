@@ -6,8 +6,6 @@ session expires after twice its TTL, as in Consul: clients renew after half of t
 Sessions on virtual nodes (which hold instances that were registered without an agent) use a separate clock, which the caller can slow down.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

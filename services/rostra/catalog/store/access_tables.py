@@ -9,8 +9,6 @@ DNS or gateway process without a node), or an inbound *link* (another cluster th
 links between clusters, ``Token.links`` holds a token's references to policies, roles and identities.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 from collections.abc import Callable, Mapping

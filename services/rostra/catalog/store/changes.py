@@ -8,8 +8,6 @@ snapshot, or when the catalog is restored from a backup.
 Keys have a separate ring buffer, because applications may write them constantly, which would push out last night's failure.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Mapping, Sequence
 from itertools import takewhile

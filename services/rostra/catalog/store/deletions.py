@@ -5,8 +5,6 @@ the index ``floor``, and the table ``forgotten`` has a tighter bound for each pr
 remembered deletions and the floor must therefore stay exactly as those versions calculate them, because a restore depends on them.
 """
 
-from __future__ import annotations
-
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Iterable
 from typing import Final, TypeAlias

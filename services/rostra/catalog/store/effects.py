@@ -8,8 +8,6 @@ changes as a result (*moves*). States are integers; a higher one is worse. The *
 for every write, so enum members are cached in module constants: looking one up takes longer than comparing it.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterable, Iterator, Sequence
 from sys import intern

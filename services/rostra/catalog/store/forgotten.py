@@ -5,8 +5,6 @@ most alike are merged into their common prefix. Deletions under one prefix there
 index ever decreases.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final

@@ -4,8 +4,6 @@ The worst check determines the state. The state dates from when the first check 
 the last of them started to pass.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterable, Sequence
 from typing import Final

@@ -4,8 +4,6 @@ Sizes are kept by enabled prefix and by change number (the log index of the chan
 million changes, so no method loops over them in Python.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections import deque
 from itertools import accumulate

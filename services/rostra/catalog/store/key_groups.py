@@ -4,8 +4,6 @@ Most groups are small, and a small group is stored as a tuple. The garbage colle
 visit five objects for each ``SortedList``.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence
 from itertools import islice

@@ -10,8 +10,6 @@ escaped key followed by that number. ``made`` is its stamp: the log index, time 
 versions to retain per key, and ``complete_from`` the log index from which its history is complete.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from heapq import merge
 from itertools import chain, repeat

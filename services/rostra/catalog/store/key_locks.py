@@ -4,8 +4,6 @@ After a session is destroyed, its process may continue for a moment as if it sti
 exist, therefore cannot be locked again until the session's lock delay has passed. Times come from the log entries, so all servers agree.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterator
 from functools import partial

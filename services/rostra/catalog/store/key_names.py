@@ -1,7 +1,5 @@
 """Lists key names truncated at a separator, like the entries of one directory. This implements Consul's ``?keys&separator=``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from rostra.catalog.store.sorted_records import SortedRecords, end_of_prefix

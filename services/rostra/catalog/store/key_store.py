@@ -4,8 +4,6 @@ It does not list the topics that a changed key belongs to, because every prefix 
 and ``watched_keys`` finds the topics that are actually watched.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from itertools import chain, islice

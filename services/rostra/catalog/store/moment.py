@@ -1,7 +1,5 @@
 """The log index and time at which a command is applied."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 

@@ -1,7 +1,5 @@
 """The catalog's table of prepared queries, with lookup by name and by template prefix."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from rostra.catalog.store.tables import Table

@@ -5,8 +5,6 @@ A new type needs a message in command.proto, a table in ``store``, a row here, a
 checks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Generic, TypeVar
 

@@ -1,7 +1,5 @@
 """The catalog's table of sessions, with an index of the sessions that must be invalidated when a check fails or a node is removed."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from functools import partial

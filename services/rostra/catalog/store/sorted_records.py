@@ -7,8 +7,6 @@ chunk, not record by record.
 Each chunk stores its highest modify index, so the last change under a prefix is found without reading every record.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from itertools import repeat

@@ -7,8 +7,6 @@ properties. To *touch* an entry is to record in the ``Journal`` that it changed;
 is a folded node name with a folded service or check ID.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial

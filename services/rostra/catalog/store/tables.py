@@ -4,8 +4,6 @@ Records never change, so a captured copy stays valid while the live table change
 small steps while further log entries are applied.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice

@@ -5,8 +5,6 @@ forgotten. Every forgotten topic last changed at or before the index ``floor``, 
 The table ``forgotten`` has a tighter bound for each name prefix.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final
 

@@ -12,8 +12,6 @@ their names, which may be cut off after a separator to list directories. The top
 index of all sessions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from operator import attrgetter
 from typing import Final

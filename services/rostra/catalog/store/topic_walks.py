@@ -4,8 +4,6 @@ A *walk* is an iterator over these steps. It starts with shallow copies of the t
 yields None for a step that produces no entry.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterable, Iterator
 from operator import attrgetter

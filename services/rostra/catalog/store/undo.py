@@ -1,7 +1,5 @@
 """The undo log of the command that is being applied. It also collects the topics that the command touches."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import TypeAlias
 

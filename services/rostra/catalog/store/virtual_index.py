@@ -4,8 +4,6 @@ It counts their instances and checks to enforce limits, and collects their chang
 checker (its "runner") must execute it at intervals.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

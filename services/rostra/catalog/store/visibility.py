@@ -1,7 +1,5 @@
 """Decides which records and topic entries a caller may see, according to the permissions of its ACL token. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Mapping
 from typing import Final, TypeAlias
 

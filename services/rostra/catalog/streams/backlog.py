@@ -1,7 +1,5 @@
 """Backpressure for one stream: limits the memory that its client can occupy on this server (docs/design/views.md#limits-in-bytes)."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ Thousands arrive together when agents fail over to this server. The queues of al
 in each iteration of the event loop. Read barriers and service discovery therefore overtake them, on the same stream and on all others.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

@@ -4,8 +4,6 @@ A *claim* is what a client's certificate states: that a public key belongs to a 
 the member records in the catalog's token table.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cache
 
@@ -32,7 +30,7 @@ async def check_members(parts: CatalogParts, claims: Sequence[MemberClaim], time
         try:
             await FreshReads(parts).wait(Consistency.DEFAULT, timeout_s)
             is_certain = True
-        except (Unavailable, Timeout):
+        except Unavailable, Timeout:
             pass
         refused = unsupported_claims(parts.driver.state.store.access, claims)
     return CheckMembersResponse(index=parts.driver.state.topics.of(ACCESS_TOPIC), refused=refused, is_certain=is_certain)

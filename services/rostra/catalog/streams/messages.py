@@ -6,8 +6,6 @@ the number ``mark``. ``visible_set`` identifies what a token may see, ``hides`` 
 response to a read without a subscription, and ``like`` names a subscription whose entries the client should copy.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from typing import Any, Final, TypeVar
 

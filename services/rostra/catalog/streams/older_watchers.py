@@ -6,8 +6,6 @@ server that has caught up with the leader, the view comes from a different log. 
 later streams a cluster ID with a suffix.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from typing import Final

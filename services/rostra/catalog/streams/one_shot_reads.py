@@ -6,8 +6,6 @@ cached responses. A ``KeptNotice`` confirms a response, gives the index at which
 track it. A token's *visible set* identifies what it may see.
 """
 
-from __future__ import annotations
-
 from rostra.catalog.selection.small import SmallReads
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.store.topic_types import exists, normalized

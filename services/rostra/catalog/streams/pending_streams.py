@@ -5,8 +5,6 @@ Raft, so streams are accepted one at a time, whenever the loop is idle. A busy s
 alternative then choose another server.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable

@@ -4,8 +4,6 @@ A stream gets one every second. An idle client gets them less often, and each re
 (docs/design/failover.md#idle-agents).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -5,8 +5,6 @@ stream. The *backlog* is the memory that the stream's client occupies on this se
 queue* holds back the writes of clients when the cluster is overloaded.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any, Final

@@ -14,8 +14,6 @@ a rollback of the log. A token's *visible set* identifies what it may see. ``wat
 order. ``read_rounds`` decides when a barrier is reached.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from contextlib import aclosing, suppress

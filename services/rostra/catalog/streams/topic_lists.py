@@ -3,8 +3,6 @@
 ``LargeReads`` selects the records in pages, and this module converts the pages to messages (docs/design/gateway.md#large-lists).
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import aclosing
 from typing import Any

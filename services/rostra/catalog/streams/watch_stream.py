@@ -19,8 +19,6 @@ Each queue therefore has a window: it pauses while ``WINDOW_BYTES`` of its snaps
 Pure: the sender calls ``turn()`` until it returns nothing, and again after each call of ``wake``.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable
 from typing import TypeAlias

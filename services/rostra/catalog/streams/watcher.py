@@ -3,8 +3,6 @@
 The *watcher* is the client, usually an agent. ``servicer`` handles its requests, and ``watch_stream`` orders the outgoing messages.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial

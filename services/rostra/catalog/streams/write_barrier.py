@@ -3,8 +3,6 @@
 A write is authorized against the local state, which must therefore include every revocation that was acknowledged before the write arrived.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

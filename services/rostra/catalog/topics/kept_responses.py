@@ -4,8 +4,6 @@ An agent identifies each cached response by a number, its *mark*. The server rem
 the topic next changes, it sends one ``KeptNotice`` on the agent's Watch stream and forgets the response.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable
 from typing import Final, TypeAlias

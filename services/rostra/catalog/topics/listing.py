@@ -8,8 +8,6 @@ Records are kept in small copy-on-write blocks. A reader therefore captures the 
 change leaves the cached selections of the other blocks valid.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, TypeAlias

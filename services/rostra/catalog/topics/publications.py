@@ -9,8 +9,6 @@ If only the list methods of gRPC use a publisher, its changes are deferred until
 A *listing* is a publisher's cache of its records for those methods. A *sweep* is the periodic pass that drops idle feeds.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Collection, Iterable, Sequence

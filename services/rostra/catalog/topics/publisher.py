@@ -11,8 +11,6 @@ Each entry is encoded once for all watchers, by the caller's function ``encode``
 the topic's records in the order and form (``ListForm``) of one such method.
 """
 
-from __future__ import annotations
-
 import copy
 from bisect import bisect_right
 from collections import OrderedDict

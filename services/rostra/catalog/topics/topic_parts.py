@@ -8,8 +8,6 @@ A *feed* is an audience or the publisher of the whole topic. The feeds of a larg
 has an empty publisher until its entries are loaded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import Final

@@ -1,7 +1,5 @@
 """Estimates how much memory a subscriber's view of a topic would need, before anything is built or sent (``Subscribe.max_bytes``)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from statistics import median_low
 from typing import Final, TypeVar

@@ -3,8 +3,6 @@
 The cost depends on the length of the key and on the number of different lengths of watched prefixes, not on the number of watched topics.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from typing import Final

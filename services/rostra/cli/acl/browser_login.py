@@ -3,8 +3,6 @@
 The provider redirects the browser to a local port (RFC 8252, section 7.3). If that fails, the user pastes the redirect URL.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import queue

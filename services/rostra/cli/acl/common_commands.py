@@ -2,8 +2,6 @@
 every kind of object (``read``, ``delete``, ``list``). A ``Kind`` describes one kind of ACL object: token, policy, role, auth method or
 binding rule. An object's *key* is its ID, or the name of an auth method."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rostra.cli import exits

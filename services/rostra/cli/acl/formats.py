@@ -1,7 +1,5 @@
 """Formats tokens, policies, roles, auth methods and binding rules for the ``acl`` commands, in Consul's layout byte for byte."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode
 from collections.abc import Iterable, Iterator, Mapping

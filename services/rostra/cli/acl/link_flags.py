@@ -1,7 +1,5 @@
 """The flags that give a token or role its *links*: policies, roles, service identities, node identities and templated policies."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 

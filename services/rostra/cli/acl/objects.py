@@ -3,8 +3,6 @@
 It calls ``/v1/acl`` (https://developer.hashicorp.com/consul/api-docs/acl).
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple

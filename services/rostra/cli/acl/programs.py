@@ -3,8 +3,6 @@
 An application is listed only if a test runs it with these permissions.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from string import Template

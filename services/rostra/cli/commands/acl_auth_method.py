@@ -1,7 +1,5 @@
 """``rostra acl auth-method``: manages auth methods, which define the external credentials that ``rostra login`` accepts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

@@ -1,7 +1,5 @@
 """``rostra acl binding-rule``: manages binding rules, which decide the permissions of a token that is created by a login."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

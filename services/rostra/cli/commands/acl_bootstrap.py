@@ -1,7 +1,5 @@
 """``rostra acl bootstrap``: creates the initial management token."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """``rostra acl explain``: shows why a request is allowed or denied."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from typing import Any

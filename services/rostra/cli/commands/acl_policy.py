@@ -1,7 +1,5 @@
 """``rostra acl policy``: manages policies, which are named sets of rules."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

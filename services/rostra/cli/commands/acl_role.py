@@ -1,7 +1,5 @@
 """``rostra acl role``: manages roles, which are named sets of policies and identities that can be assigned to tokens."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

@@ -1,7 +1,5 @@
 """``rostra acl set-agent-token``: sets one of the tokens that an agent uses for its own requests."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

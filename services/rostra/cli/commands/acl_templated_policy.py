@@ -1,7 +1,5 @@
 """``rostra acl templated-policy``: lists, shows and previews the built-in policy templates."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """``rostra acl token``: creates, reads, clones, updates, lists and deletes ACL tokens."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

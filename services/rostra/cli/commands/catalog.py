@@ -1,7 +1,5 @@
 """``rostra catalog datacenters``, ``nodes`` and ``services``: list the contents of the catalog."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -5,8 +5,6 @@ also has the server's time (``now_ms``), and the time back to which the server r
 warnings that it may be incomplete or outdated.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import time

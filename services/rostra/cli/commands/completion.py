@@ -1,7 +1,5 @@
 """``rostra completion``: prints the script with which a shell completes rostra's commands, flags and values."""
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """``rostra event``: sends a user event. https://developer.hashicorp.com/consul/commands/event"""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -7,8 +7,6 @@ the agent's domains), its ``subject`` (such as the service name), and the result
 DNS if that query returned no record. *Caveats* are warnings that a response may be incomplete or outdated.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Mapping, Sequence

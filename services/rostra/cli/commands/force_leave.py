@@ -1,7 +1,5 @@
 """``rostra force-leave``: marks a member that will not return as left."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from typing import Final

@@ -1,8 +1,6 @@
 """``rostra grant``: creates a token for a user or an application, and writes it to a file with the agent's address and the CA certificate.
 For an application (``-program``), a ``Recipe`` supplies its ACL rules and the lines for its configuration file."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -1,7 +1,5 @@
 """``rostra info``: prints an agent's counters, in sections."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rostra.cli.flags import Parser, add_http_flags

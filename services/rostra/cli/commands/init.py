@@ -1,7 +1,5 @@
 """``rostra init``: generates the secrets of a new cluster, before any agent runs."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

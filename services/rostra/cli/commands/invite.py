@@ -2,8 +2,6 @@
 *replicas*: DNS or gateway processes that belong to no node. An invitation is *outdated* once the CA has been rotated too often since its
 creation."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 

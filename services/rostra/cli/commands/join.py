@@ -1,7 +1,5 @@
 """``rostra join``: makes a running agent join a cluster through one of its members."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rostra.cli import exits

@@ -1,7 +1,5 @@
 """``rostra keygen``: generates a gossip encryption key for ``-encrypt``."""
 
-from __future__ import annotations
-
 import os
 from base64 import b64encode
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """``rostra keyring``: lists and changes the gossip encryption keys on every member of a running cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """``rostra kv delete``: deletes one key, or all keys that start with a prefix."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rostra.cli.flags import Namespace, Parser, add_server_flags

@@ -1,7 +1,5 @@
 """``rostra kv diff``: shows what changed in keys with a history."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rostra.cli.flags import Parser, add_server_flags

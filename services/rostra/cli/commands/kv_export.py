@@ -1,7 +1,5 @@
 """``rostra kv export``: prints keys as JSON, for ``rostra kv import``."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Sequence

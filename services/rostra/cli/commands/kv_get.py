@@ -1,7 +1,5 @@
 """``rostra kv get``: shows one key, or all keys that start with a prefix."""
 
-from __future__ import annotations
-
 import os
 from binascii import b2a_base64
 from collections.abc import Sequence

@@ -1,8 +1,6 @@
 """``rostra kv history``: lists the earlier versions of keys, and manages the prefixes for which they are kept. A *dialogue* is a generator
 from ``rostra.client.history`` that yields requests and receives their responses; ``run_dialogue`` sends them."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """``rostra kv import``: writes the keys from a file in the format of ``rostra kv export``."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Sequence

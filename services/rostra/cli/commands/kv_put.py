@@ -1,7 +1,5 @@
 """``rostra kv put``: writes a key, optionally with check-and-set or as a lock operation."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rostra.cli.files import data_of

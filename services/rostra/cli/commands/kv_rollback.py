@@ -1,7 +1,5 @@
 """``rostra kv rollback``: restores the values that keys had at an earlier time or index."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 

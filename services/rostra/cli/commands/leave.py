@@ -1,7 +1,5 @@
 """``rostra leave``: makes a running agent leave the cluster and exit."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rostra.cli.flags import Parser, add_http_flags

@@ -1,7 +1,5 @@
 """``rostra link``: manages links, through which one secure cluster reads the nodes and services of another as a datacenter."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from typing import Any, Final

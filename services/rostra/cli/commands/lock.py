@@ -4,8 +4,6 @@ The main thread waits for the first of three events: the child exits, the lock i
 lock and then watches it, one renews the session, and one waits for the child.
 """
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

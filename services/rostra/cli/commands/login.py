@@ -1,7 +1,5 @@
 """``rostra login``: exchanges the credentials of another system for a token."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Sequence

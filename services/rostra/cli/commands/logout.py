@@ -1,7 +1,5 @@
 """``rostra logout``: deletes the token that ``rostra login`` created."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rostra.cli.flags import Parser, add_server_flags

@@ -2,8 +2,6 @@
 backup also puts the instances that have no agent into maintenance, until a heartbeat, a registration or ``-restored -disable`` *confirms*
 that they still exist."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """``rostra members``: lists the gossip members that this agent knows. The columns and their order are those of ``consul members``."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """``rostra monitor``: streams an agent's log."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rostra.cli import exits

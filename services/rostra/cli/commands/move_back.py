@@ -1,7 +1,5 @@
 """``rostra move back``: converts an agent's data directory so that Consul can use it again. Needs no running agent."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """``rostra move check``: shows what a migration from Consul would lose, and which settings it needs. Needs no running agent."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Sequence
 

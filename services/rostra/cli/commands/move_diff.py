@@ -1,7 +1,5 @@
 """``rostra move diff``: shows the differences between two clusters, each given as an address or as a snapshot file."""
 
-from __future__ import annotations
-
 import filecmp
 import sqlite3
 import time

@@ -4,8 +4,6 @@ Besides servers and clients, the list includes replicas (DNS or gateway processe
 one). The API marks both as ``Edge``.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress

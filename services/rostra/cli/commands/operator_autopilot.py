@@ -1,7 +1,5 @@
 """``rostra operator autopilot``: shows and changes the autopilot settings, and shows the health of the servers."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """``rostra operator raft``: lists and removes the servers of the Raft configuration, and transfers leadership."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 
@@ -48,7 +46,7 @@ def _last_indexes(api: Api) -> dict[str | None, int]:
             "GET", "/v1/operator/autopilot/health", "getting indexes", accepted=(OK, UNHEALTHY), timeout_s=INDEXES_WAIT_S
         )
         return {server["ID"]: server["LastIndex"] for server in json.loads(response.body)["Servers"] or ()}
-    except (RostraError, ValueError, KeyError):
+    except RostraError, ValueError, KeyError:
         return {}
 
 

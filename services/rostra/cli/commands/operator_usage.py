@@ -1,7 +1,5 @@
 """``rostra operator usage instances``: counts the nodes, services and instances."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

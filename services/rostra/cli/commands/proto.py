@@ -1,7 +1,5 @@
 """``rostra proto``: writes the .proto files of the public gRPC API, from which other languages generate stubs. Needs no agent."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from importlib.resources import files
 from pathlib import Path

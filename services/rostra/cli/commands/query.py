@@ -1,7 +1,5 @@
 """``rostra query``: manages and runs prepared queries, through ``/v1/query`` (https://developer.hashicorp.com/consul/api-docs/query)."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Sequence

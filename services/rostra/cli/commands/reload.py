@@ -1,7 +1,5 @@
 """``rostra reload``: makes a running agent reload its configuration files."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rostra.cli.flags import Parser, add_http_flags

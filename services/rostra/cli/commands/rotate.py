@@ -5,8 +5,6 @@ The leader performs the steps of a rotation. These commands only start it and po
 for no node.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Mapping, Sequence
@@ -126,7 +124,7 @@ def rotate_secret(api: Api, what: Secret) -> None:
     status = json.loads(api.request("PUT", f"{PATH}/{what}", f"changing the {name}").body)
     try:
         status = _watch(api, what, status)
-    except (KeyboardInterrupt, Unavailable, Refused):
+    except KeyboardInterrupt, Unavailable, Refused:
         print_error(_CONTINUES_MESSAGE)
         raise
     if advice := skipped_advice(status.get("SkippedClients", ())):

@@ -10,8 +10,6 @@ index of its record, so that a replaced record is not trusted. Its ``backup_key`
 if it is not to be changed. ``is_done`` means that only the files and the backup are left.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 import time
@@ -69,7 +67,7 @@ def run(arguments: Sequence[str]) -> int:
                 directory.invite_replicas()
             is_saved = rotate.wait_for_backup(directory.api)
             outgoing = _outgoing_links(directory.api)  # the attacker may have added one since the plan
-        except (KeyboardInterrupt, RostraError):
+        except KeyboardInterrupt, RostraError:
             print_error("Not finished. Repeat the command to continue.")
             raise
         file.unlink()
@@ -131,7 +129,7 @@ def _read_progress(file: Path) -> Progress | None:
         return Progress(**json.loads(file.read_bytes()))
     except FileNotFoundError:
         return None
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise BadRequest(f"{file} is corrupt: delete it, and repeat the command") from None
 
 

@@ -3,8 +3,6 @@
 The private key is saved to disk before any server encrypts with the public key.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from pathlib import Path

@@ -9,8 +9,6 @@ The file always contains a working token. A comment in it records the next step,
 5. Remove the comment.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """``rostra rtt``: estimates the round-trip time between two nodes from their network coordinates."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from typing import Any

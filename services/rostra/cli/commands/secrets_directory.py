@@ -5,8 +5,6 @@ It contains ``cluster.json`` (the secrets for servers), ``invite`` (the invitati
 the accessor ID of the old token (``TO_DELETE``).
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import uuid
@@ -192,5 +190,5 @@ def _fingerprint_in(file: Path) -> str:
         if file.name == "invite":
             return read_invitation(decode(data)).fingerprint.hex()
         return fingerprint_of(read_cluster_file(data).cluster_secrets.authority if file.name == "cluster.json" else decode(data)).hex()
-    except (BadRequest, ValueError, IndexError):
+    except BadRequest, ValueError, IndexError:
         return ""

@@ -1,7 +1,5 @@
 """``rostra secrets export``: writes the files of ``rostra init`` again, with the current secrets."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rostra.cli.commands.init import server_addresses

@@ -1,7 +1,5 @@
 """``rostra services register`` and ``deregister``: add services to an agent or remove them, from definition files or flags."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from typing import Any

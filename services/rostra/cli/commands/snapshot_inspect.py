@@ -5,8 +5,6 @@ clusters from which this one descends through restores, and ends with its own ID
 would skip or change, and ``unlisted`` counts further ones.
 """
 
-from __future__ import annotations
-
 import os
 from collections import defaultdict
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """``rostra snapshot keygen``: generates a key for encrypted backups. Needs no agent."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """``rostra snapshot list``: lists the backups in a directory or a bucket. Needs no agent."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rostra.cli.flags import Parser

@@ -2,8 +2,6 @@
 *revive* one is to take it from the backup instead. The result's *findings* name the records that were skipped or changed, and ``unlisted``
 counts further ones."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack
 from http import HTTPStatus

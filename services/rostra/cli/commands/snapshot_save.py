@@ -1,7 +1,5 @@
 """``rostra snapshot save``: saves the catalog to a file, and verifies it during the download. "Sealed" means encrypted."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections import deque

@@ -6,8 +6,6 @@ own processes, not registered services. ``hidden`` lists what the token may not 
 no node.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import textwrap

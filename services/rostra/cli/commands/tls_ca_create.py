@@ -1,7 +1,5 @@
 """``rostra tls ca create``: creates a CA for the certificates of a cluster."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 

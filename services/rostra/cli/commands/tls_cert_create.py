@@ -1,7 +1,5 @@
 """``rostra tls cert create``: creates a certificate for an agent, or for a client of an agent."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from pathlib import Path

@@ -4,8 +4,6 @@ It starts the six roles of one server as separate processes, or a whole cluster 
 supervisor, and restarts nothing automatically.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """``rostra validate``: loads a configuration as an agent or the five separate services would, and shows the resulting settings."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """``rostra version``: shows the version of rostra and of its gossip protocol."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rostra.cli.flags import Parser

@@ -6,8 +6,6 @@ the index for the next blocking query, and the pause after a failure. Its method
 is empty if nothing has changed.
 """
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """``rostra xds bootstrap``: prints the configuration that a gRPC client needs to find services by ``xds:///NAME``."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

@@ -7,8 +7,6 @@ The rules are the same in all three shells. The leading words without a dash nam
 ``-flag value`` or ``-flag=value``. Other words are subcommands, values that the usage line lists, or files.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rostra.cli.command_metadata import CommandText

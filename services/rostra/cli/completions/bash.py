@@ -1,7 +1,5 @@
 """Generates the completion script for bash 3.2 and later. It does not need the package bash-completion."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from rostra.cli.command_metadata import CommandText, FlagText

@@ -1,7 +1,5 @@
 """Generates the completion script for zsh, with a description of each command and flag."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from rostra.cli.command_metadata import CommandText, FlagText

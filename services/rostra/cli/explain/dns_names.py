@@ -1,7 +1,5 @@
 """Tests DNS for ``rostra explain``: has the agent parse a DNS name, and resolve it with its own DNS server."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, TypeAlias
 

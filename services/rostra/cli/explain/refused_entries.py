@@ -1,7 +1,5 @@
 """Fetches and formats the registrations that the agent could not write to the catalog, for ``rostra explain``."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 

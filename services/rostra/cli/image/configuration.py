@@ -3,8 +3,6 @@
 The agent itself reads and validates the configuration files, both at startup and on a reload.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import tempfile

@@ -4,8 +4,6 @@ Consul's image uses its volume even if a configuration file sets ``data_dir``, s
 releases of rostra's image did use that path if the command line named the file. The selection must find the existing data in both cases.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

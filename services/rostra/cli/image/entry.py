@@ -3,8 +3,6 @@
 The image's ``rostra`` and ``consul`` executables also start here, so overriding the entry point skips no configuration.
 """
 
-from __future__ import annotations
-
 import gc
 import importlib
 import os
@@ -106,7 +104,7 @@ def _restart_with_low_ports() -> None:
 
     try:
         subprocess.run([*WITH_LOW_PORTS, "/bin/true"], check=True, capture_output=True)  # noqa: S603
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         print_error(
             "rostra: CONSUL_ALLOW_PRIVILEGED_PORTS: the container does not have the required capability. "
             "If a port cannot be opened, add --cap-add=NET_BIND_SERVICE and remove no-new-privileges"

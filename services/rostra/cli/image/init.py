@@ -6,8 +6,6 @@ not help either: a script that does forward the signal would send the agent a se
 signals only its children, and then the orphans of a child that the signal has killed.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

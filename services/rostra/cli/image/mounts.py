@@ -3,8 +3,6 @@
 The image runs without root, so it cannot change their owner itself.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

@@ -3,8 +3,6 @@
 The requests themselves are defined in ``rostra.client.history``, as generators ("dialogues") that yield requests and receive responses.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from base64 import b64encode
@@ -56,7 +54,7 @@ def parse_index_or_time(flag: str, text: str) -> Moment:
             return int(text)
         time = parse_time(text)
         first, second = (time.replace(fold=fold).astimezone(UTC) for fold in (0, 1))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise BadRequest(
             f'Error! -{flag} "{text}" is no index and no time: expected a Raft index, or a time such as 14:02 or 2026-12-18T14:02:07',
             field=flag,

@@ -1,7 +1,5 @@
 """The client that the commands use to read and write keys through ``/v1/kv`` (https://developer.hashicorp.com/consul/api-docs/kv)."""
 
-from __future__ import annotations
-
 import os
 from binascii import a2b_base64
 from collections.abc import Mapping, Sequence

@@ -3,8 +3,6 @@
 The algorithm is from E. Myers, "An O(ND) Difference Algorithm and Its Variations", 1986.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 

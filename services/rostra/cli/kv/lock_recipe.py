@@ -14,8 +14,6 @@ A ``Session`` is alive while it is renewed. A ``Mutex`` or a ``Semaphore`` is he
 Everything blocks, and raises the errors of ``Api``. https://developer.hashicorp.com/consul/docs/dynamic-app-config/sessions
 """
 
-from __future__ import annotations
-
 import json
 import posixpath
 import threading

@@ -5,8 +5,6 @@ Fields have Consul's names, and an empty field equals an absent one. Data that e
 those of keys.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace

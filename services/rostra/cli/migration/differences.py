@@ -4,8 +4,6 @@ The records are stored in a temporary SQLite database on disk, so memory does no
 fields.
 """
 
-from __future__ import annotations
-
 import enum
 import hashlib
 import sqlite3

@@ -4,8 +4,6 @@ It reads a Consul agent's configuration (as a ``Review``), its data directory, a
 print.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from pathlib import Path

@@ -7,8 +7,6 @@ and a name that no rule has. Tokens with the same policies, roles and identities
 A cluster is sent only secrets that are in its own snapshot.
 """
 
-from __future__ import annotations
-
 import json
 import sqlite3
 from collections.abc import Iterable, Iterator, Sequence
@@ -121,7 +119,7 @@ def _authorize(api: Api, checks: Sequence[dict[str, str]]) -> list[bool]:
         body = api.request("POST", "/v1/internal/acl/authorize", "querying permissions", body=json.dumps(part).encode()).body
         try:
             responses += [each.allow for each, _ in zip(msgspec.json.decode(body, type=list[_Authorization]), part, strict=True)]
-        except (msgspec.DecodeError, ValueError):
+        except msgspec.DecodeError, ValueError:
             raise BadRequest("invalid response to the permissions query") from None
     return responses
 

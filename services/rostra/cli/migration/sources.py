@@ -4,8 +4,6 @@ A cluster is read with ``GET /v1/snapshot``, which returns a consistent state an
 used: they omit what the token may not see, and Consul before 1.11 does not report that.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator

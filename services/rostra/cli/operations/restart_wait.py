@@ -4,8 +4,6 @@ The leader notices some faults only after several seconds, so one healthy respon
 persist for ``STEADY_S``. Only routes that version 0.5 has are used, because an upgrade starts with such servers.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Mapping
@@ -93,7 +91,7 @@ def _poll(api: Api, timeout_s: float, *, is_own_datacenter: bool) -> HealthPollR
                 exits.FAILED,
             )
         return HealthPollResult(f"{refused}.")
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return HealthPollResult("The response is not from a rostra agent that supports -wait. Check -http-addr.", exits.FAILED)
     return result
 

@@ -9,8 +9,6 @@ the last two ACL writes), ``TokenIndex`` (the last change of the caller's token)
 ``Engine`` (empty for Raft, set for etcd) and ``Open`` (whether a token without permissions may read the gossip key).
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Collection, Generator, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Opens a backup for a command, from a file, a pipe, a directory or a bucket. An encrypted ("sealed") backup is decrypted."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Generator, Iterator
 from contextlib import closing, contextmanager, nullcontext

@@ -1,7 +1,5 @@
 """Runs a child process for ``rostra lock`` or ``rostra watch``, and terminates it together with all its descendants."""
 
-from __future__ import annotations
-
 import errno
 import os
 import signal

@@ -12,8 +12,6 @@ later its exit code. If the command sends a byte, the guard exits and leaves the
 socket or dies, all descendants get SIGTERM, and SIGKILL after GRACE seconds. The guard exits with 1 if SIGKILL was needed.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import select

@@ -4,8 +4,6 @@ Each node is an agent with its own address in 127.0.0.0/8. If the machine lacks 
 on 127.0.0.1 instead.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

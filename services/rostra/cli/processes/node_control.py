@@ -6,8 +6,6 @@ On Linux, the socket is abstract (unix(7)), so it leaves no file, and belongs to
 no file permissions, so each end checks the user of the other. On macOS, it is a file in the temporary directory.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -43,7 +41,7 @@ def listen(port: int) -> Iterator[socket.socket]:
             remove_stale_socket("rostra up: control socket", address)
         listener.bind(address)
         listener.listen()
-    except (OSError, AddressTaken):
+    except OSError, AddressTaken:
         listener.close()
         raise BadRequest(
             f"rostra up: a cluster with the HTTP port {port} is already running; stop it with Ctrl-C in its terminal"
@@ -88,7 +86,7 @@ def send_request(port: int, verb: str, name: str) -> str:
             connection.sendall(json.dumps([verb, name]).encode() + b"\n")
             with connection.makefile("rb") as response:
                 is_done, text = json.loads(response.readline())
-        except (ConnectionRefusedError, FileNotFoundError):
+        except ConnectionRefusedError, FileNotFoundError:
             advice = "start one with rostra up -servers 3"
             raise Unavailable(f"rostra up: -{verb}: you run no cluster with the HTTP port {port}; {advice}") from None
         except (OSError, ValueError) as error:

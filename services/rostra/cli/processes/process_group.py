@@ -4,8 +4,6 @@ The children have their own sessions, so that Ctrl-C reaches only the parent, wh
 sends them SIGTERM (``rostra.agent.workers.exit_with_parent``).
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

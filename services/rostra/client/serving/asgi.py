@@ -9,8 +9,6 @@ The wrapper uses the ASGI lifespan events to start and stop a ``Presence``, whic
 SIGTERM until clients have noticed the deregistration. With ``uvicorn --reload``, the process does not wait for clients.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import sys

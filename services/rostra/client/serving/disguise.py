@@ -1,7 +1,5 @@
 """Makes a wrapper look like the ASGI application that it wraps. The application itself is not modified, so it can be registered twice."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Awaitable, Callable
 from functools import wraps

@@ -9,8 +9,6 @@ At SIGTERM, the instance is deregistered first. After clients have had time to n
 own signal handler.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from types import TracebackType

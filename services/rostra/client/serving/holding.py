@@ -4,8 +4,6 @@ A second signal stops the process immediately. A repeated SIGTERM does not alway
 of a service, and the parent then forwards the signal to its workers again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

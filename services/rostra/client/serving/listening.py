@@ -1,8 +1,6 @@
 """Finds the sockets on which the application server in this process listens, so that its address and port can be registered. Also detects
 uvicorn and gunicorn, and whether the port stays open after this process exits."""
 
-from __future__ import annotations
-
 import _socket
 import os
 import signal
@@ -68,5 +66,5 @@ def is_kept_by_gunicorn(listening: GetListeningSockets) -> bool:
     try:
         ours = {f"socket:[{os.fstat(each.fileno()).st_ino}]" for each in listening()}
         return any(os.readlink(f"{directory}/{name}") in ours for name in os.listdir(directory))
-    except (OSError, NotImplementedError):
+    except OSError, NotImplementedError:
         return False

@@ -1,8 +1,6 @@
 """Warns if an instance is registered with a loopback address, so that other machines can discover it but not reach it. uvicorn and gunicorn
 listen on 127.0.0.1 by default."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from ipaddress import ip_address

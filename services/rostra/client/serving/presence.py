@@ -8,8 +8,6 @@ at the same port. If the successor can start only after this worker has exited, 
 it as its *predecessor*.
 """
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import logging

@@ -1,7 +1,5 @@
 """Validates the arguments that the ASGI, WSGI and gRPC forms of ``registered`` share, and builds the service instance of this process."""
 
-from __future__ import annotations
-
 import os
 import secrets
 from collections.abc import Collection, Iterable

@@ -8,8 +8,6 @@ registered, and the successor removes it. Without a successor, its heartbeat che
 Workers learn each other's state from the outputs of their heartbeat checks.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from dataclasses import replace

@@ -5,8 +5,6 @@ from rostra.client.serving.wsgi import registered
 post_worker_init = registered("web")
 """
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable
 from typing import Any

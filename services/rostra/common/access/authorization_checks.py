@@ -1,8 +1,6 @@
 """Authorization checks: queries of whether a token has a certain permission, and which rule decides that. They serve explanations for
 operators, and external applications that delegate authorization to rostra."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """``Caller``: the identity that a request acts for, with the permissions of its token. Every ACL decision goes through it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from functools import cache

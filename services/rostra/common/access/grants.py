@@ -4,8 +4,6 @@ A token has no permissions at all, regardless of the default policy, if one of i
 Without some of its rules, the others could grant more than was intended.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from operator import attrgetter

@@ -4,8 +4,6 @@ The result depends only on the token's rules, not on the data. It is therefore k
 about hidden names.
 """
 
-from __future__ import annotations
-
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Resource
 from rostra.common.model.keys import (

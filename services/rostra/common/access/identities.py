@@ -1,8 +1,6 @@
 """Templated policies: rules that are made from a name. Service and node identities are two of them
 (https://developer.hashicorp.com/consul/api-docs/acl/templated-policies)."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from typing import Final

@@ -1,8 +1,6 @@
 """What a policy can grant: resources, and levels of access to them
 (https://developer.hashicorp.com/consul/docs/reference/acl/rule)."""
 
-from __future__ import annotations
-
 import enum
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The permissions that a token needs to read through a link to another cluster (docs/design/links.md)."""
 
-from __future__ import annotations
-
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.errors import PermissionDenied

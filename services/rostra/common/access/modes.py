@@ -1,8 +1,6 @@
 """The access control mode (off, report-only or on) that a process is configured with. The processes of a cluster compare their modes to
 detect a mismatch."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """The cluster-wide operations that an agent performs through gossip, and the permission that each one needs."""
 
-from __future__ import annotations
-
 import enum
 
 from rostra.common.access.levels import Level, Resource

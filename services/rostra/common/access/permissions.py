@@ -13,8 +13,6 @@ service counts, but grants at most read.
 A ``Decision`` is the granted level together with the rule that decided. A ``Scope`` maps every name of one resource to its ``Decision``.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Converts authorization checks and their decisions to and from protobuf messages."""
 
-from __future__ import annotations
-
 from rostra.common.access.authorization_checks import AuthorizationCheck, AuthorizationDecision, parse_authorization_check
 from rostra.common.access.levels import Level
 from rostra.v1 import acl_pb2

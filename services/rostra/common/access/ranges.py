@@ -1,7 +1,5 @@
 """Turns exact and prefix rules into ranges of names, so that one binary search finds the rule that decides about a name."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TypeVar
 

@@ -10,8 +10,6 @@ The error texts start like Consul's, because clients compare them: ``Failed to p
 - ``key { policy = "write" }``, a block without a name, grants nothing. In Consul it grants write on the key "policy".
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """``Scope``: a lookup table with the ACL decision for every name of one resource, such as every key or every service."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Mapping
 from operator import attrgetter

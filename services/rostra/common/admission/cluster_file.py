@@ -1,7 +1,5 @@
 """The format of ``cluster.json``, which ``rostra init`` writes: the secrets with which the servers of a new cluster start. No I/O."""
 
-from __future__ import annotations
-
 import json
 import zlib
 from typing import Any, Final
@@ -68,7 +66,7 @@ def read_cluster_file(data: bytes) -> ClusterFile:
         if fields["Version"] != VERSION:
             raise BadRequest("this file was written by a later version of rostra: upgrade this server", field="init_from")
         return msgspec.convert(fields, ClusterFile)
-    except (ValueError, RecursionError, msgspec.ValidationError):
+    except ValueError, RecursionError, msgspec.ValidationError:
         raise incomplete from None
 
 

@@ -4,8 +4,6 @@
 Only one process writes them: the one that runs the gossip role, if any process with this data directory does.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path
@@ -91,7 +89,7 @@ class AdmissionDirectory:
             if not os.path.isdir(self.path):  # the data directory itself is unusable, which is reported at startup
                 return None
             raise RostraError(f"{self.credentials}: {error.strerror}") from None
-        except (ValueError, msgspec.DecodeError):
+        except ValueError, msgspec.DecodeError:
             raise RostraError(f"{self.credentials} is corrupt: {self.recovery_advice()}") from None
 
     def recovery_advice(self) -> str:

@@ -1,8 +1,6 @@
 """Encodes and parses invitations. An invitation lets a node join a secure cluster, or lets another cluster link to it. Its text is a single
 word that needs no shell quoting. No I/O."""
 
-from __future__ import annotations
-
 import zlib
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from typing import Annotated, Final, TypeVar
@@ -95,7 +93,7 @@ def _decode(text: str, kind: type[T], *, field: str) -> T:
         data = urlsafe_b64decode(f"{text}==")
         if _checksum(data[:-4]) == data[-4:]:
             return msgspec.msgpack.decode(data[:-4], type=kind)
-    except (ValueError, RecursionError, msgspec.DecodeError):
+    except ValueError, RecursionError, msgspec.DecodeError:
         pass
     raise BadRequest("the invitation is corrupt or incomplete: copy it again", field=field)
 

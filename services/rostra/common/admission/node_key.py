@@ -1,8 +1,6 @@
 """Reads the private key that a server's processes share when they run on several hosts. Each process derives the same token and node ID
 from it (HKDF, RFC 5869)."""
 
-from __future__ import annotations
-
 import uuid
 from pathlib import Path
 from typing import Final
@@ -27,7 +25,7 @@ def read_node_key(path: Path) -> bytes:
             key = load_private_key(as_utf8(file.read(MAX_BYTES)))
     except OSError as error:
         raise RostraError(f"{path}: {error.strerror}") from None
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         key = None
     if not isinstance(key, ec.EllipticCurvePrivateKey) or not isinstance(key.curve, ec.SECP256R1):
         raise RostraError(f"{path} does not contain a PEM-encoded P-256 private key: generate one with rostra node key")

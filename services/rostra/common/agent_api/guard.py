@@ -6,8 +6,6 @@ application with a narrow token must be able to learn that its registration is g
 here and the use of the ID.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final, Protocol
 

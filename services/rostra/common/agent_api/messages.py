@@ -5,8 +5,6 @@ agent) share this code.
 does not block the event loop. Its ``may_hide`` says that ACLs may have filtered it.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

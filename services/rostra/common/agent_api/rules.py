@@ -1,8 +1,6 @@
 """Validates service and check registrations, and fills in their defaults, as Consul does
 (https://developer.hashicorp.com/consul/api-docs/agent/check)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from ipaddress import ip_address

@@ -1,7 +1,5 @@
 """Logs the deregistration of an unknown ID. HTTP returns 200 for it, so a client that has called the wrong agent sees no error."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -7,8 +7,6 @@
 This module does no I/O: it converts bytes to bytes in small steps. Every problem with a file raises ``BadSnapshot`` with the reason.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import tarfile
@@ -298,7 +296,7 @@ class ArchiveReader:
             return  # the two empty blocks at the end, and padding
         try:
             head = tarfile.TarInfo.frombuf(block, "utf-8", "strict")
-        except (tarfile.TarError, UnicodeError):
+        except tarfile.TarError, UnicodeError:
             raise BadSnapshot("the file is corrupt or not a snapshot: its decompressed content is not a tar archive") from None
         self._check_member_order(head.name)
         limit = MAX_STATE_BYTES if head.name == CONSUL_STATE else MEMBER_BYTES if head.name.startswith(STATE) else SMALL_BYTES

@@ -1,7 +1,5 @@
 """Bech32 (BIP 173), the encoding of age's keys: a label, ``1``, the data in groups of 5 bits, and a checksum. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

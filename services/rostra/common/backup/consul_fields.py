@@ -10,8 +10,6 @@ field.
 Consul's msgpack has one type for text and bytes, and anything empty may be nil. Both text and bytes are therefore read as bytes.
 """
 
-from __future__ import annotations
-
 import enum
 import struct
 from collections.abc import Callable, Mapping
@@ -120,7 +118,7 @@ def _read_field(field: _Field, value: Any, fields: dict[bytes, Any]) -> Any:
         return codec.read(value)
     except InvalidField as error:
         raise InvalidField(f"{field.name}.{error}") from None
-    except (TypeError, ValueError, OverflowError, RecursionError, struct.error, BadRequest):
+    except TypeError, ValueError, OverflowError, RecursionError, struct.error, BadRequest:
         raise InvalidField(field.name) from None
 
 
@@ -128,7 +126,7 @@ def _as_written(codec: Codec, current: str, written: str) -> str:
     """Returns the original text ``written`` if it means the same as ``current``, and otherwise ``current``."""
     try:
         return written if written and codec.read(msgpack.unpackb(msgpack.packb(codec.write(written)), raw=True)) == current else current
-    except (TypeError, ValueError, RecursionError, BadRequest):
+    except TypeError, ValueError, RecursionError, BadRequest:
         return current
 
 

@@ -4,8 +4,6 @@ without a lock. No I/O.
 It stops at any other record, without validating it. ``consul_state`` reads that record, and reports what is wrong with it.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from operator import itemgetter
 from typing import Final, NamedTuple

@@ -7,8 +7,6 @@ For a record that rostra skips or changes, the reader yields a ``Finding``, whic
 the record is restored in a changed form, and ``is_internal`` that only Consul itself needed the record.
 """
 
-from __future__ import annotations
-
 import enum
 from base64 import b64decode
 from collections.abc import Iterable, Iterator, Mapping
@@ -296,7 +294,7 @@ def _coordinates(value: Any) -> list[Record | Finding]:
     """Converts a list of coordinates. An unreadable list is dropped without a finding, because Consul ignores it too."""
     try:
         return [CoordinateUpdate(text(each[b"Node"]), from_consul(Coordinate, each[b"Coord"])) for each in value]
-    except (TypeError, KeyError, InvalidField):
+    except TypeError, KeyError, InvalidField:
         return []
 
 
@@ -375,5 +373,5 @@ def _entry_name(value: Any) -> str:
         scanner.skip()
         kind, request = _unpacked(value[: scanner.tell()]), _unpacked(value[scanner.tell() :])
         return shown(f"{text(kind)}/{text(request[b'Entry'][b'Name'])}")
-    except (msgpack.UnpackException, ValueError, TypeError, KeyError):
+    except msgpack.UnpackException, ValueError, TypeError, KeyError:
         return ""

@@ -1,8 +1,6 @@
 """Lists and reads the files at a backup destination: a directory, or a prefix in an S3 bucket. Every method blocks. A bucket also raises
 botocore's errors."""
 
-from __future__ import annotations
-
 import logging
 import os
 import stat

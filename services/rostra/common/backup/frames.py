@@ -1,8 +1,6 @@
 """Encodes and decodes catalog records as frames: length-prefixed ``StateFrame`` messages. rostra's own backups, the log's snapshots and
 restores all use this format. No I/O."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final

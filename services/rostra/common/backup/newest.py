@@ -6,8 +6,6 @@ a file. A cluster's *lineage* lists the clusters from which it descends through 
 considered if a descendant has replaced it.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from datetime import UTC, datetime
@@ -102,7 +100,7 @@ def saved_s(meta: Meta | None) -> float:
     try:
         time_s = 0.0 if meta is None else datetime.fromisoformat(meta.time).timestamp() if meta.time else int(meta.id.split("-")[2]) / 1000
         datetime.fromtimestamp(time_s, UTC)
-    except (ValueError, IndexError, OverflowError, OSError):
+    except ValueError, IndexError, OverflowError, OSError:
         return 0.0
     return time_s
 

@@ -1,8 +1,6 @@
 """Distinguishes the files of other programs from corrupt backups, so that the search for the newest backup can skip the former. An
 ambiguous file counts as a backup. No I/O."""
 
-from __future__ import annotations
-
 import re
 import tarfile
 import zlib
@@ -54,7 +52,7 @@ def is_other_archive(name: str, parts: Iterable[bytes]) -> bool:
             size += len(piece)
             if size > MAX_VERIFIED_BYTES:
                 return False
-    except (zlib.error, EOFError):
+    except zlib.error, EOFError:
         return False
     return True
 

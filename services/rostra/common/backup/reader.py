@@ -4,8 +4,6 @@ In rostra's format, each record is a *frame*: a length-prefixed protobuf message
 record. Consecutive keys are handled as one batch, a ``KeyRun``, for speed.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final

@@ -5,8 +5,6 @@ This is less strict than the API's validation of a new record. Consul has differ
 and later backups.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 
@@ -85,7 +83,7 @@ class RecordValidator:
         else:
             try:
                 size = self.frame_of(record).ByteSize()
-            except (ValueError, OverflowError):
+            except ValueError, OverflowError:
                 raise BadRequest("it contains a number that is negative or too large") from None
             _require(size <= MAX_OTHER_BYTES, f"it exceeds the limit of {MAX_OTHER_BYTES} bytes")
             self._check_names(record)

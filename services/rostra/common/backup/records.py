@@ -1,8 +1,6 @@
 """The types of the records in a backup of either format, and of the report that a restore returns about skipped or changed records. No
 I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple, TypeAlias
 

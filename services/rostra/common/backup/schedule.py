@@ -4,8 +4,6 @@ and their file names. No I/O.
 "Sealed" means encrypted to the public key in ``backup.seal_to``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from datetime import UTC, datetime

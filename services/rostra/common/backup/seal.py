@@ -3,8 +3,6 @@
 A *recipient* is the public half of a key, ``age1…``. The private half, ``AGE-SECRET-KEY-1…``, is a line in a key file.
 """
 
-from __future__ import annotations
-
 import base64
 import hmac
 import os

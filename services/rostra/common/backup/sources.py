@@ -7,8 +7,6 @@ A *scheduled backup* is one that a server saved automatically; its file name has
 what is known about one file: its ``meta`` is None if it cannot be read, and ``is_other`` means that it belongs to another program.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import re

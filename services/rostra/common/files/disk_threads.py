@@ -3,8 +3,6 @@
 ``asyncio.to_thread`` is used only for computation: its few threads are shared, and the process cannot exit while one of them hangs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import threading

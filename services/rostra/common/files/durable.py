@@ -1,7 +1,5 @@
 """Writes files that survive a power failure. The content of a file and its name in the directory must each be synced (fsync(2))."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -1,7 +1,5 @@
 """Locks a directory for one process. The system releases the lock when the process exits, even if it is killed (flock(2))."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import logging

@@ -1,7 +1,5 @@
 """In-memory files: for memory that processes share (hints), and for secrets that a library can read only from a path."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Both programs have the files ``node-id``, ``acl-tokens.json``, ``acl-bootstrap-r
 rostra therefore keeps all of its files in a subdirectory, so that Consul can start on the data directory again.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

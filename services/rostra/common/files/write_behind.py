@@ -1,8 +1,6 @@
 """Writes small files in a background thread, such as the states of TTL checks. If several writes of a file are pending, only the last one
 is performed."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Hashable, Iterable
 from typing import Final

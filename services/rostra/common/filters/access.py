@@ -1,7 +1,5 @@
 """The fields of ACL records that ``?filter=`` can select. Consul ignores the filter on these lists."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from operator import attrgetter
 from typing import Final

@@ -4,8 +4,6 @@ Like Consul's, they match anywhere in the text. Unlike Consul's, they ignore cas
 service. Consul's matches only the ID, although its help says "name".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from rostra.common.model.catalog import Service

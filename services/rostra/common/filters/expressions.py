@@ -11,8 +11,6 @@
 An expression is checked against the schema of the endpoint before any record is read. Errors give the position in the expression.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from functools import lru_cache
@@ -211,7 +209,7 @@ class _Parser:
         def decide(record: Any) -> bool:
             try:
                 return test(record)
-            except (UnknownValue, PatternError):
+            except UnknownValue, PatternError:
                 return result
 
         return decide

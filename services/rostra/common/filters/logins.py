@@ -5,8 +5,6 @@ The keys of ``value`` and ``list`` are not checked against the auth method, as i
 the empty one, and matches no regular expression (in Consul 1.8.7 it matches all).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from operator import itemgetter
 from typing import Any, Final, TypeAlias

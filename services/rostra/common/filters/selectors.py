@@ -1,7 +1,5 @@
 """The fields that filter expressions can select: for each type of record, Consul's names and how to read them from rostra's own types."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Mapping, Sequence
 from operator import attrgetter, methodcaller

@@ -4,8 +4,6 @@
 Each request uses its own connection. Failures raise ``Unavailable`` or ``OSError``.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@
 Error messages never quote the file, because it holds secrets.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import ssl

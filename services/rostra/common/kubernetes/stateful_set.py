@@ -1,8 +1,6 @@
 """Determines whether a server's pod is being removed permanently by a scale-down, or only restarted. Kubernetes sends the same signal in
 both cases."""
 
-from __future__ import annotations
-
 import logging
 from contextlib import suppress
 from typing import Final

@@ -4,8 +4,6 @@ The caller adds metadata that names the role, node and cluster for which the cal
 the call. Calls without this metadata are served, and versions before 0.7 ignore it.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from typing import Any, Final
 
@@ -54,7 +52,7 @@ class Recipient(msgspec.Struct, frozen=True):
             return True
         try:
             wanted = msgspec.json.decode(value, type=Addressee)
-        except (msgspec.DecodeError, ValueError, RecursionError):
+        except msgspec.DecodeError, ValueError, RecursionError:
             return False
         if wanted.role not in self.roles:
             return False

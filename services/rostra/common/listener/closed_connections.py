@@ -7,8 +7,6 @@ Linux keeps a closed connection for about a minute on the side that closed it fi
 client closes first. The connections that the server closed first are therefore those with an error, and sock_diag(7) lists them.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 from ipaddress import ip_address

@@ -6,8 +6,6 @@ bucket. An attempt takes one token, and a success returns it. If the bucket is e
 failed before are refused instead of queued, so an application that repeats them cannot starve the others.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import OrderedDict

@@ -1,8 +1,6 @@
 """Proxies gRPC methods to roles in other processes by forwarding their bytes. A node's public listener thus offers every method, even if
 its roles run in separate processes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable

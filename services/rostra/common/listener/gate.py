@@ -5,8 +5,6 @@ server, and may also admit tokens with a certain permission. Its ``peer`` is tha
 enforces those rows.
 """
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import logging

@@ -4,8 +4,6 @@ Every listener also serves ``grpc.health.v1`` and reflection. A health check wit
 With the full name of a service, it reports whether that service's role is ready.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

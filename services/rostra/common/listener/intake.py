@@ -5,8 +5,6 @@ gRPC reveals the size of a message only after it has received all of it. Each su
 ``intake_turns``) before it reads its request. Meanwhile, HTTP/2 flow control keeps the waiting requests at their clients.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import AsyncIterator, Sequence

@@ -5,8 +5,6 @@ A call needs a turn, one of the port's few slots, to read its request. This boun
 this to the calls.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Hashable, Sequence
 from contextlib import suppress

@@ -5,8 +5,6 @@ A request is copied, and every field that ``FIELDS`` does not allow is cleared. 
 first message of a stream, in which the sender identifies itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple, TypeVar
 

@@ -7,8 +7,6 @@ address of the HTTP client for which an agent sends it. The second result of ``c
 call, if any.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator
 from contextvars import ContextVar

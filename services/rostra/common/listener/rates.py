@@ -4,8 +4,6 @@ The listeners call ``Rates.admit`` before they start a client's request. Raft, g
 renewals are never limited. If they were, a client that exceeds the rate could cost others their locks, or keep a dead instance in DNS.
 """
 
-from __future__ import annotations
-
 import enum
 import logging
 import math

@@ -1,8 +1,6 @@
 """Implements gRPC server reflection, which describes the services of a listener
 (https://github.com/grpc/grpc/blob/master/doc/server-reflection.md)."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Container, Iterable, Sequence
 from functools import cache
 from operator import methodcaller

@@ -1,7 +1,5 @@
 """Logs peers that connect to the server port without speaking gRPC, once for each peer."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable

@@ -4,8 +4,6 @@ The request ID is returned in the trailing metadata, because a gRPC client does 
 metadata.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import aclosing, contextmanager
@@ -45,7 +43,7 @@ def traced_handler(
         STEP.set(step)
         try:
             yield traced_context
-        except (asyncio.CancelledError, GeneratorExit):
+        except asyncio.CancelledError, GeneratorExit:
             traced_context.error = traced_context.error or "CANCELLED"
             raise
         finally:

@@ -8,8 +8,6 @@ A "replica" is a stateless gateway or DNS process that connects directly to the 
 connection through which one cluster reads another's services.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple

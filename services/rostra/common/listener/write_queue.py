@@ -6,8 +6,6 @@ updates. Other writes wait here, where they can still be refused as not applied.
 it would finish too late.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import OrderedDict, deque

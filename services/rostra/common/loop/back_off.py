@@ -1,7 +1,5 @@
 """Back-off with jitter: clients that lost the same server at the same moment must not all reconnect simultaneously."""
 
-from __future__ import annotations
-
 import random
 from typing import Final
 

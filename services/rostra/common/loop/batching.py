@@ -1,8 +1,6 @@
 """Delays a message to another process for a few event loop iterations, so that concurrent requests can be batched into it
 (docs/design/channels.md#gathering-requests)."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

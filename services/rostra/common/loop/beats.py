@@ -1,8 +1,6 @@
 """Aligns periodic work to multiples of its period on the clock ("beats"), so that tasks wake up together. A wake-up costs an idle process
 more than the work that follows it."""
 
-from __future__ import annotations
-
 import asyncio
 
 

@@ -5,8 +5,6 @@ a registration. Here, adding and removing a deadline takes only a few dictionary
 together.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final, Generic, TypeVar

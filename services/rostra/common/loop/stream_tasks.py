@@ -4,8 +4,6 @@ A ``TaskGroup`` cannot be used here. If a generator is closed early, ``Generator
 that into an exception group, and closing fails.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterable, Coroutine
 from types import TracebackType
@@ -53,5 +51,5 @@ async def write_all(requests: AsyncIterable[Any], call: Any) -> None:
         async for request in requests:
             await call.write(request)
         await call.done_writing()
-    except (aio.AioRpcError, asyncio.InvalidStateError):
+    except aio.AioRpcError, asyncio.InvalidStateError:
         pass

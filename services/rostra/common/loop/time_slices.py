@@ -14,8 +14,6 @@ A step that cannot be divided, such as the handler of a route, waits in a separa
 short, but come in thousands, pass through a ``TurnLimit`` instead.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections import OrderedDict

@@ -1,7 +1,5 @@
 """A timeout that can be extended each time it is due."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager

@@ -4,8 +4,6 @@ This is not a ``TaskGroup``. If a task is cancelled in the same loop iteration i
 the child's error (seen with Python 3.11). A loop that handles the error and continues would then never stop.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine
 from typing import Any

@@ -6,8 +6,6 @@ thread only when three quarters of them have been read. For those 200 iterations
 its lease.
 """
 
-from __future__ import annotations
-
 import asyncio
 import select
 import socket

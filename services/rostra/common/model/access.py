@@ -9,8 +9,6 @@ the servers. A linked cluster is another cluster that may read this one; "link" 
 ``Token.links``.
 """
 
-from __future__ import annotations
-
 import enum
 from base64 import b64encode
 from collections.abc import Hashable, Iterator

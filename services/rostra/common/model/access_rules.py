@@ -4,8 +4,6 @@ One limit is less strict than in Consul: names in identities may have capitals a
 names.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Set
 from typing import Final

@@ -4,8 +4,6 @@ Users and applications also register addresses such as ``[2001:db8::1]``, ``192.
 the text unchanged, because tools compare what they read with what they wrote.
 """
 
-from __future__ import annotations
-
 import re
 from ipaddress import IPv6Address, ip_address
 from typing import Final

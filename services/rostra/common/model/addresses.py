@@ -1,7 +1,5 @@
 """Formats and compares network addresses, and lists the private networks."""
 
-from __future__ import annotations
-
 import ipaddress
 from typing import Final
 

@@ -6,8 +6,6 @@ Servers, joining nodes and backups share them.
 "edges", members without gossip.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import uuid

@@ -1,7 +1,5 @@
 """The CA certificates ("authorities") of a cluster that issues certificates, in the form in which applications fetch them."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from msgspec import Struct

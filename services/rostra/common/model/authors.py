@@ -1,8 +1,6 @@
 """The author of a log command: the token or component that caused it (docs/design/catalog.md#authors). The author is only recorded; the
 outcome of a command never depends on it."""
 
-from __future__ import annotations
-
 import enum
 from functools import lru_cache
 from typing import Final

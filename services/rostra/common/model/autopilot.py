@@ -1,7 +1,5 @@
 """Configuration of autopilot, and the health of the servers (https://developer.hashicorp.com/consul/api-docs/operator/autopilot)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from msgspec import Struct

@@ -9,8 +9,6 @@ That table has the *level* of each field: the version of the command format that
 ``Check.status_since_ns`` (``rostra.catalog.core.state``).
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping, Sequence
 from types import MappingProxyType

@@ -1,7 +1,5 @@
 """``Command``: the union of all commands in the replicated log, each of which changes the catalog."""
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 from msgspec import Struct

@@ -4,8 +4,6 @@ A new kind needs a field in ``CheckDefinition``, a row at the end of ``CHECK_KIN
 ``rostra.local.checks.kinds``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

@@ -5,8 +5,6 @@ The mark is in the ID itself, because every role has the ID, even after a restar
 9562 reserves for custom use.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 _VERSION_OFFSET: Final = 14

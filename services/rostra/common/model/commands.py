@@ -11,8 +11,6 @@ A new type has its level in its row. A new *field* of an existing command or rec
 ``COMMAND_LEVEL`` in ``rostra.version``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache
 from typing import Any, Final, Generic, NamedTuple, TypeVar

@@ -1,7 +1,5 @@
 """The conditions by which a read selects nodes and instances, the same for HTTP, gRPC, DNS and the console."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

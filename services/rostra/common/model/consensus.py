@@ -1,7 +1,5 @@
 """The types that clients of ``ConsensusService`` use: proposals, committed entries, snapshots and the status of the replicated log."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, Protocol, TypeAlias

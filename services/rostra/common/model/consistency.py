@@ -1,7 +1,5 @@
 """How fresh a read must be, and how fresh the responding server is (docs/architecture.md, "A read")."""
 
-from __future__ import annotations
-
 import enum
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Network coordinates (Vivaldi). The distance between two coordinates estimates the round trip time between their nodes."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 DIMENSIONS = 8

@@ -1,8 +1,6 @@
 """Estimates distances between nodes from their network coordinates, for Consul's ``?near=``, which sorts by round trip time from a node
 (https://developer.hashicorp.com/consul/docs/architecture/coordinates)."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping
 

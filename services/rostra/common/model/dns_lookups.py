@@ -1,7 +1,5 @@
 """The interface by which ``rostra explain`` finds out what a DNS name refers to, and whether a node's DNS server resolves it."""
 
-from __future__ import annotations
-
 from typing import Final, Protocol
 
 from msgspec import Struct

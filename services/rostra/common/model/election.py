@@ -1,7 +1,5 @@
 """The diagnosis that the consensus role provides while a datacenter has no leader: which voters exist, and which are missing."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 

@@ -4,8 +4,6 @@ Consul's events are Serf user events whose name starts with ``consul:event:`` an
 other names.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

@@ -6,8 +6,6 @@ estimates an upper bound from the index and the age of the backup. For large ind
 wall clock alone.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 MARGIN: Final = 10**8

@@ -1,8 +1,6 @@
 """The identity of the node that a process belongs to. The process with the gossip role determines it, and the other processes get it from
 there."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 

@@ -1,8 +1,6 @@
 """Key history, which keeps earlier versions of the keys below chosen prefixes: its records and its command, with their protobuf conversions
 and limits (docs/design/keys.md#history)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """The requests and responses with which the hub and the gateway read keys from the catalog."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Sequence
 
 from msgspec import Struct

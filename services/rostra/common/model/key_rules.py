@@ -1,7 +1,5 @@
 """Validates commands on keys, transactions and sessions before they are proposed to the log, as ``rules`` does for the catalog."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from rostra.common.model.catalog import Registration

@@ -4,8 +4,6 @@ Keys are bytes, because a key need not be valid text, and bytes sort as Consul s
 becomes one character (``key_text`` and ``key_bytes``).
 """
 
-from __future__ import annotations
-
 import codecs
 import enum
 from typing import Final, TypeAlias

@@ -1,8 +1,6 @@
 """Links, through which one cluster (the reader) discovers the services of another (the provider). This module has the reader's record of a
 link, and the commands that change it (docs/design/links.md)."""
 
-from __future__ import annotations
-
 import enum
 import re
 from typing import Final

@@ -5,8 +5,6 @@ the items where they parse a request: ``rostra.gateway.http.bodies`` and ``rostr
 never counted.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from rostra.errors import BadRequest

@@ -9,8 +9,6 @@ A server that has not reached that position either lags, or has a log that was r
 leader's index is never below that of a committed entry.
 """
 
-from __future__ import annotations
-
 import enum
 from collections import deque
 from typing import Final

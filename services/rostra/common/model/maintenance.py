@@ -1,8 +1,6 @@
 """Orders to enable or disable maintenance mode remotely, which the leader passes to the agent of a node
 (docs/design/local.md#remote-maintenance-mode)."""
 
-from __future__ import annotations
-
 from hashlib import blake2b
 from typing import Final
 

@@ -1,7 +1,5 @@
 """A member of a gossip pool, as the other roles see it."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping
 from typing import Final

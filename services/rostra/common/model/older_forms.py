@@ -5,8 +5,6 @@ still succeed, so it is proposed again without them (docs/design/versions.md#lev
 refused.
 """
 
-from __future__ import annotations
-
 from typing import TypeVar, cast
 
 from msgspec.structs import replace

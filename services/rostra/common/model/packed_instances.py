@@ -5,8 +5,6 @@ A record is encoded as the list of its fields, which msgspec converts several ti
 version's classes and is not stable, so it is used only between processes with the same ``LAYOUT``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from functools import cache
 from itertools import starmap
@@ -82,7 +80,7 @@ def _instance(node: tuple[Any, ...], service: tuple[Any, ...], checks: list[Any]
 def _rows(record: type[Struct], data: bytes) -> list[Any]:
     try:
         return _decoder(record)(data)
-    except (DecodeError, UnicodeDecodeError, RecursionError):
+    except DecodeError, UnicodeDecodeError, RecursionError:
         raise Unavailable("the server sent records that cannot be decoded") from None
 
 

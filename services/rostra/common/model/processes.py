@@ -1,8 +1,6 @@
 """Describes the processes that run a node's roles, and the gossip tags with which a node reports to the servers that one of its roles is
 down."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Collection, Iterable, Mapping
 from typing import Final

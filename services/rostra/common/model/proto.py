@@ -6,8 +6,6 @@ filled in place, because protobuf would copy one that is built separately. Names
 message as present.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from itertools import compress

@@ -4,8 +4,6 @@ A ``Link`` is a reference to a policy or role. A secure cluster also stores its 
 fields of tokens. A token's "grants" are everything that determines its permissions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

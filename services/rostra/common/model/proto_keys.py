@@ -1,7 +1,5 @@
 """Converts keys, transactions and sessions to protobuf messages and back. No I/O. Raises ``BadRequest`` for an unknown verb or kind."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from rostra.common.model.catalog import Check, Node, Service

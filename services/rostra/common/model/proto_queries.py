@@ -1,7 +1,5 @@
 """Converts prepared queries to protobuf messages and back. No I/O."""
 
-from __future__ import annotations
-
 from rostra.common.model.queries import PreparedQuery, QueryFailover, QueryTemplate, RemoveQuery, ServiceQuery, SetQuery
 from rostra.v1 import command_pb2, queries_pb2
 

@@ -1,7 +1,5 @@
 """Converts the entries of topics to protobuf messages and back. A new type of value needs a row here."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, Final, Generic, TypeVar
 

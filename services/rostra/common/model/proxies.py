@@ -8,8 +8,6 @@ Documented fields get the API's spelling and must have the right type, because o
 clients. Other fields, and everything below ``Config`` and ``Arguments``, stay as they were written.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -56,7 +54,7 @@ def checked_proxy(text: str) -> str:
     """Parses JSON text, and returns its normalized form (see ``proxy_text``)."""
     try:
         return proxy_text(msgspec.json.decode(text)) if text else ""
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         raise BadRequest("Proxy is not valid JSON", field="Proxy") from None
 
 

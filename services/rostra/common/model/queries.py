@@ -1,7 +1,5 @@
 """Prepared queries: stored lookups of a service's instances (https://developer.hashicorp.com/consul/api-docs/query)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Final

@@ -1,8 +1,6 @@
 """Validates prepared queries before they are proposed to the log, as ``rules`` does for the catalog. Where Consul 1.8.7 refuses the same
 input, the error has its text."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

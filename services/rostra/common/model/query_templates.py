@@ -5,8 +5,6 @@ The error texts are those of Consul 1.8.7. Only the expressions on that page are
 ``${name.suffix}``, ``${match(N)}``, and ``${agent.segment}``, which is always empty. ``$$`` is a dollar sign.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final

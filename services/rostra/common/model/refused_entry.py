@@ -1,7 +1,5 @@
 """Describes a node, service or check whose registration the catalog refuses, so that the agent can show the reason to operators."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 

@@ -1,8 +1,6 @@
 """Rendezvous hashing (Thaler and Ravishankar, 1998), which assigns each key to one of several candidates. If a candidate is added or
 removed, only the keys that rank it first are reassigned."""
 
-from __future__ import annotations
-
 import hashlib
 
 

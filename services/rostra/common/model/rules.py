@@ -5,8 +5,6 @@ Consul checks neither ports nor the metadata of nodes that are registered direct
 systems into that metadata, so its limits are far above those for services, and its keys may contain any character.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterable, Mapping

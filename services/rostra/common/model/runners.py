@@ -4,8 +4,6 @@
 Runners and servers each compute the same assignment from the catalog, by rendezvous hashing within the node's group.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from typing import Final

@@ -1,7 +1,5 @@
 """Validates the secret of a token. It is sent as an HTTP header and as gRPC metadata, which allow only printable ASCII."""
 
-from __future__ import annotations
-
 from typing import Final
 
 LENGTH_MAX: Final = 1024

@@ -1,8 +1,6 @@
 """The types for reading a large list from the catalog page by page, instead of building a view of it
 (docs/design/gateway.md#large-lists)."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import AsyncGenerator, Sequence
 from typing import Any, Final, Protocol, TypeAlias

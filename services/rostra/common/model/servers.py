@@ -5,8 +5,6 @@ The tags differ from Consul's. A real Consul agent therefore never uses a rostra
 A *linked* cluster is another cluster whose services this one reads, without gossip between them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple, Protocol
 

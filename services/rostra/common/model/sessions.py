@@ -1,7 +1,5 @@
 """Sessions, which hold locks on keys (https://developer.hashicorp.com/consul/api-docs/session)."""
 
-from __future__ import annotations
-
 import enum
 from typing import Final
 

@@ -1,8 +1,6 @@
 """The interface through which the gateway reads small results, such as one key or one service, directly from a catalog in the same process
 (docs/architecture.md, "A read")."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol, TypeAlias
 

@@ -1,7 +1,5 @@
 """Topics: the parts of the catalog that clients can watch, and their entries (docs/architecture.md, "A read")."""
 
-from __future__ import annotations
-
 import enum
 from typing import Final, TypeAlias
 

@@ -7,8 +7,6 @@ In these texts, a "service" of a node is one of its role processes, unless it is
 checks of external nodes, and a "link" a connection through which one cluster reads another.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 from urllib.parse import quote, unquote

@@ -5,8 +5,6 @@ Each client IP address gets one virtual node, and there is one shared node witho
 connects directly to the servers. A *runner* is an agent that runs the active checks (such as HTTP and TCP) of nodes without an agent.
 """
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Mapping
 from ipaddress import IPv6Address, ip_address

@@ -1,8 +1,6 @@
 """Translates nodes and services to the form that other datacenters see with ``translate_wan_addrs``: the tagged address ``wan`` replaces
 the address, if there is one."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from rostra.common.model.catalog import Node, Service, ServiceInstance

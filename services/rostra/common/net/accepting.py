@@ -3,8 +3,6 @@
 asyncio's own server cannot enforce that limit, because it reports a TLS connection only after the handshake.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import select
@@ -106,7 +104,7 @@ class Acceptor:
         for count in range(1, ACCEPT_BATCH_SIZE + 1):
             try:
                 connection, _ = self._listener.accept()
-            except (BlockingIOError, ConnectionAbortedError):
+            except BlockingIOError, ConnectionAbortedError:
                 return
             except OSError:  # no descriptor or no memory: the connection waits in the backlog
                 self._loop.remove_reader(self._listener.fileno())
@@ -148,7 +146,7 @@ def _waited_s(connection: socket.socket) -> float:
     """Returns how long ago a new connection received its last bytes, or 0 unless it is TCP on Linux."""
     try:
         (waited_ms,) = _TCP_INFO.unpack(connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size))
-    except (OSError, AttributeError, struct.error):
+    except OSError, AttributeError, struct.error:
         return 0.0
     return float(waited_ms / 1000)
 

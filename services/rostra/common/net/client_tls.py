@@ -4,8 +4,6 @@
 without a key usage (``VERIFY_X509_STRICT``), which plain ``openssl req -x509`` makes. Consul and older versions of Python accept such a CA.
 """
 
-from __future__ import annotations
-
 import os
 import ssl
 import warnings

@@ -7,8 +7,6 @@ head instead of the server's.
 A library such as httpx takes nine times as much CPU time for each new connection (docs/design/local.md#checks).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re
@@ -179,7 +177,7 @@ async def _read_body(reader: asyncio.StreamReader, response: Response, received:
                 return
             data = await reader.read(CHUNK)
         response.is_complete = FRAMING.isdisjoint(response.headers)  # only a body without a length ends with the connection
-    except (OSError, httptools.HttpParserError):
+    except OSError, httptools.HttpParserError:
         return
 
 

@@ -1,7 +1,5 @@
 """Connects to an HTTP server, such as a login provider or Kubernetes, directly or through a proxy. HTTPS uses a CONNECT tunnel."""
 
-from __future__ import annotations
-
 import os
 import re
 import ssl

@@ -1,7 +1,5 @@
 """Binds the sockets of listeners: TCP and UDP ports, and unix sockets with owner and permissions."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import grp

@@ -1,7 +1,5 @@
 """Resolves names with the operating system's resolver, so that a lookup that hangs delays neither other names nor the process's exit."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading

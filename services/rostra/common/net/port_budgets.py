@@ -4,8 +4,6 @@ gRPC accepts connections itself and takes a fixed limit, so each of its ports re
 dynamic thresholds (Choudhury and Hahne, 1998): one port can use most of it, but always leaves room for those that use less.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import resource

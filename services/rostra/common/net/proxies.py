@@ -4,8 +4,6 @@
 urllib's rules differ: it supports no networks in ``NO_PROXY``, and uses the proxy even for a server on loopback.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from ipaddress import ip_address, ip_network

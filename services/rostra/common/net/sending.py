@@ -4,8 +4,6 @@ The transport's buffer size is not enough. The kernel buffers megabytes and acce
 transport does not report the bytes that it has passed to the transport below it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import socket
@@ -48,6 +46,6 @@ def _kernel_counters(transport: asyncio.BaseTransport) -> tuple[int, int]:
             (queued,) = _QUEUE_SIZE.unpack(fcntl.ioctl(connection.fileno(), termios.TIOCOUTQ, bytes(_QUEUE_SIZE.size)))
             return 0, queued
         acknowledged, queued = _TCP_INFO.unpack(connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size))
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return 0, 0
     return acknowledged, queued

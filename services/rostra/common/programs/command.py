@@ -4,8 +4,6 @@ Does not use asyncio.create_subprocess_exec: uvloop's version forks the whole ag
 ``subprocess`` and a pidfd take 0.33 ms (docs/design/local.md#checks).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
@@ -184,7 +182,7 @@ def watch_exit(process: subprocess.Popen[bytes]) -> asyncio.Future[None]:
     exited: asyncio.Future[None] = loop.create_future()
     try:
         handle = os.pidfd_open(process.pid)
-    except (AttributeError, OSError):  # not in this kernel or Python, blocked by a system call filter, or no free descriptor
+    except AttributeError, OSError:  # not in this kernel or Python, blocked by a system call filter, or no free descriptor
         _wait_in_thread(process, exited)
         return exited
 

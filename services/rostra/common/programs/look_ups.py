@@ -4,8 +4,6 @@
 An entry may contain access keys, so no message quotes it, and the string value of a ``LookUp`` shows only the provider or the program.
 """
 
-from __future__ import annotations
-
 import importlib.util
 import json
 import os

@@ -5,8 +5,6 @@ field names) is a DNS or gateway process that belongs to no node. A ``Link`` is 
 another cluster that may read this one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from heapq import merge
 from operator import attrgetter

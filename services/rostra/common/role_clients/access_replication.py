@@ -1,7 +1,5 @@
 """Client of ``AclReplicationService``, which copies ACL records from the primary datacenter. Takes and returns domain values."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Client of ``AgentService``: the services and checks of one node, and its agent. Takes and returns domain values."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
 from contextlib import aclosing
 from typing import Final

@@ -4,8 +4,6 @@ of them.
 The service carries the messages of ``AgentService`` unchanged. ``kind`` is the name of the field that holds such a message.
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 from functools import cached_property

@@ -4,8 +4,6 @@ timeouts for the catalog's services.
 The *hold time* is how long a request may wait for a leader (``performance.rpc_hold_timeout``).
 """
 
-from __future__ import annotations
-
 import enum
 import secrets
 from abc import ABC, abstractmethod

@@ -1,7 +1,5 @@
 """Client of ``CatalogService``: single reads and writes of a catalog. Takes and returns domain values."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from hashlib import sha256
 from typing import Final, Generic, TypeVar

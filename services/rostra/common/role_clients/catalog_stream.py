@@ -13,8 +13,6 @@ Terms in the messages:
 - ``visible_set`` identifies what a token may read. *Packed* entries use rostra's own encoding, in the version ``LAYOUT``.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence

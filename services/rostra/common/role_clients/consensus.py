@@ -5,8 +5,6 @@ caller's role, node and cluster. A *command level* (``level``) is a version of t
 and its ``store_id``, which is created with its log file. ``unfit`` is the reason why a server is unfit to lead.
 """
 
-from __future__ import annotations
-
 import asyncio
 import zlib
 from collections.abc import AsyncIterator, Callable, Iterable

@@ -1,8 +1,6 @@
 """Client of ``ConsoleService``, which gives the web console the current problems, their start times and recent changes. Takes and returns
 protobuf messages, because the responses are only displayed."""
 
-from __future__ import annotations
-
 from typing import Any, TypeVar
 
 from google.protobuf.message import Message

@@ -1,7 +1,5 @@
 """Client of ``DnsService``: sends queries in DNS wire format, and explains why answers omit an instance."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

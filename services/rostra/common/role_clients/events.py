@@ -1,7 +1,5 @@
 """Client of ``EventService``: the user events that reached a node."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Sequence
 
 from grpc import aio

@@ -1,7 +1,5 @@
 """Client of ``GossipService``: members, user events, gossip keys and coordinates. Takes and returns domain values."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import aclosing

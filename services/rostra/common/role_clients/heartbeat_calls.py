@@ -4,8 +4,6 @@
 limited in number. Each call runs in the task of an application's request.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Hashable
 from typing import Final

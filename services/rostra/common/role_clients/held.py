@@ -1,8 +1,6 @@
 """A gRPC channel to a role in another process that holds and retries calls while that process is being replaced
 (docs/design/processes.md#replacing-a-process)."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable

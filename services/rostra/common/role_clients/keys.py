@@ -1,7 +1,5 @@
 """Client of ``KeyValueService``: keys, their history, and transactions. Takes and returns domain values."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from typing import Final

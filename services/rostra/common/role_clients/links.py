@@ -3,8 +3,6 @@
 A link lets one cluster (the reader) read from another (the provider). It is outbound at the reader and inbound at the provider.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

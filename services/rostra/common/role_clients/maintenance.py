@@ -3,8 +3,6 @@
 The operator submits an order to the servers. The node's agent fetches it, applies it and reports the result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rostra.common.model.maintenance import FETCH_S, REPORT_S, MaintenanceOrder

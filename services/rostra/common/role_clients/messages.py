@@ -3,8 +3,6 @@
 They mirror ``proto/rostra/v1/catalog_stream.proto``. ``rostra.common.role_clients.catalog_stream`` converts them from and to protobuf.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 

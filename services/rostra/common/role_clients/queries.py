@@ -1,7 +1,5 @@
 """Client of ``QueryService``: stores and executes prepared queries. Takes and returns domain values."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -5,8 +5,6 @@ The secrets are stored in the replicated log. A rotation has several steps, and 
 the secrets. Times with ``_ns`` are nanoseconds since 1970. The classes mirror the messages of secrets.proto.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Client of ``SessionService``, except for its election methods. Takes and returns domain values."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Client of ``SnapshotService``: saves a catalog to a file, and restores it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
 from functools import partial
@@ -147,6 +145,6 @@ async def _write(call: Any, message: Any) -> bool:
     """Returns False if the server accepts no more messages. The next read gives the reason."""
     try:
         await call.write(message)
-    except (aio.AioRpcError, aio.UsageError, asyncio.InvalidStateError):
+    except aio.AioRpcError, aio.UsageError, asyncio.InvalidStateError:
         return False
     return True

@@ -1,8 +1,6 @@
 """The base class for clients of bidirectional gRPC streams: exchanges ``Hello`` messages (the handshake), sends, receives and converts
 errors."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Iterator
 from contextlib import nullcontext
@@ -81,7 +79,7 @@ class BidiStream(Generic[Request, Response]):
             raise error_from_rpc(error) from None
         except asyncio.CancelledError as error:
             raise _translate_cancellation(error) from None
-        except (asyncio.InvalidStateError, aio.UsageError):
+        except asyncio.InvalidStateError, aio.UsageError:
             raise await self._reason() from None
 
     async def _reason(self) -> RostraError:

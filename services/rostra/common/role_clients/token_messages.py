@@ -4,8 +4,6 @@ A server of version 0.2 lacks these messages. For such a server, each token is w
 the subscription number.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final

@@ -3,8 +3,6 @@
 It uses a direct call if the catalog is in this process, and ``CatalogStreamService.ListTopic`` otherwise.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final, Self
 

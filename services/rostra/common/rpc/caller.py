@@ -4,8 +4,6 @@ Each call to another process carries both as gRPC metadata, and the listener the
 the context. A task that sets no token acts for the anonymous token, so forgetting to set one grants nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar

@@ -1,8 +1,6 @@
 """Creates gRPC channels to roles in other processes, with rostra's message limits, reconnect and keepalive options. Their calls carry the
 current task's token."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final, Protocol
 

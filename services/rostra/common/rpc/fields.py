@@ -1,7 +1,5 @@
 """Reads a protobuf field descriptor in a way that works in every supported version of protobuf."""
 
-from __future__ import annotations
-
 from typing import Any
 
 

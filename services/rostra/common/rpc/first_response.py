@@ -1,7 +1,5 @@
 """Hedged requests: sends one read to several servers in turn and takes the first response, so that a hanging server does not delay it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, TypeVar

@@ -4,8 +4,6 @@ the response, so a record is encoded only once.
 https://protobuf.dev/programming-guides/encoding/
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from google.protobuf.message import Message

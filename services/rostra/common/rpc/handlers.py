@@ -6,8 +6,6 @@ the total size of the large requests (over ``USUAL_BYTES``) that blocking reads 
 traced request, and ``STEP`` holds that of the current task.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import logging
@@ -185,7 +183,7 @@ def _deferring(deserialize: Any, max_eager_bytes: float) -> Callable[[bytes], An
             return _DeferredRequest(data, deserialize)
         try:
             return deserialize(data)
-        except (DecodeError, BadRequest):
+        except DecodeError, BadRequest:
             return _DeferredRequest(data, deserialize)
 
     return read

@@ -1,8 +1,6 @@
 """The standard gRPC health service, ``grpc.health.v1``: its handlers for a listener, and client helpers
 (https://github.com/grpc/grpc/blob/master/doc/health-checking.md)."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any, Final

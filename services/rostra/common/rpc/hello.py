@@ -1,8 +1,6 @@
 """Builds and checks the ``Hello``, the first message that each side sends on a stream: protocol range, cluster, node, role and access
 control mode."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from rostra.common.access.modes import AccessMode

@@ -1,8 +1,6 @@
 """The hold time: how long a request waits for a leader (``rpc_hold_timeout``). It is also the longest wait for a running process to
 respond."""
 
-from __future__ import annotations
-
 from typing import Final
 
 HOLD_S: Final = 7.0

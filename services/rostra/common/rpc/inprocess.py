@@ -8,8 +8,6 @@ channel serialises each message at both ends and fails if they differ. A respons
 Unlike with a socket, a method starts as soon as it is called. For unary calls it runs in the caller's task.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import inspect
@@ -249,7 +247,7 @@ class _UnaryCallable:
             coroutine.send(None)
         except StopIteration as finished:
             return finished.value
-        except (RostraError, RuntimeError):  # asyncio refuses a timeout outside of a task: the method was about to wait
+        except RostraError, RuntimeError:  # asyncio refuses a timeout outside of a task: the method was about to wait
             return None
         coroutine.close()
         return None

@@ -4,8 +4,6 @@ Such a call keeps the names, tags and filter of its request in memory until it f
 because the limit on the number of calls covers them.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from functools import cache

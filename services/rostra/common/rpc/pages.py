@@ -5,8 +5,6 @@ The size of a page is limited in bytes, since entries have very different sizes.
 key of the last entry. So any server can continue a list, and each page reflects the time at which it was built.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, MutableSequence, Sequence
 from contextlib import suppress
 from typing import Any, Final, Protocol, TypeAlias, TypeVar

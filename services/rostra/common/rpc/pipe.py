@@ -3,8 +3,6 @@
 The sender waits while the pipe has ``limit`` items, as with the flow control of a socket. Items are not copied.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from typing import Generic, TypeVar

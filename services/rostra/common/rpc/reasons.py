@@ -4,8 +4,6 @@ A reason is derived from the code, text and ``ErrorDetail.kind`` that every vers
 batch, and from an older server.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import grpc

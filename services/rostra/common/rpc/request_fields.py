@@ -4,8 +4,6 @@ HTTP and gRPC share their validation rules, which name fields as the HTTP API do
 in the request: ``registration.service.port``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from functools import cache

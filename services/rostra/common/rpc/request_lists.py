@@ -1,8 +1,6 @@
 """Limits the number of items in the lists and maps of a gRPC request, by walking its protobuf descriptor. The limits are in
 ``rostra.common.model.list_limits``."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any, Final, NamedTuple
 

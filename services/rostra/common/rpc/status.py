@@ -5,8 +5,6 @@ raise the same error as the server. Within a stream, the ``ErrorDetail`` is part
 facts from gRPC's standard trailer, ``grpc-status-details-bin``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

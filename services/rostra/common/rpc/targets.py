@@ -1,7 +1,5 @@
 """Converts addresses to gRPC's form, for addresses that gRPC would misinterpret."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

@@ -1,8 +1,6 @@
 """Helpers for the checks that a listener puts in front of its gRPC methods: replacing a handler's function, and aborting a call or a
 running stream."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import aclosing

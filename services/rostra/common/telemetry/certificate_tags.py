@@ -5,8 +5,6 @@ first role, and the value has the expiry time in seconds since 1970 and the cert
 tag.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@
 A trouble is a persistent problem that ``rostra status`` shows.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from typing import Final

@@ -2,8 +2,6 @@
 counters, gauges, and durations in milliseconds with quantiles. Every output format is built from ``readings``.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections import deque

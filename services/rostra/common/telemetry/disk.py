@@ -1,7 +1,5 @@
 """Metrics of the file system that contains the data directory. A scrape returns the last measurement, so it never waits for the disk."""
 
-from __future__ import annotations
-
 import math
 import os
 import time

@@ -1,7 +1,5 @@
 """Warns about registered services that cannot be found over DNS, once for each name."""
 
-from __future__ import annotations
-
 import logging
 import re
 from functools import lru_cache

@@ -3,8 +3,6 @@
 Creating a log record takes longer than many responses do. If all outputs use the text format, the lines of one ``write`` share one record.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Iterable, Mapping, Sequence

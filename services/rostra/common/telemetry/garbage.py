@@ -7,8 +7,6 @@ collections (``gc.freeze``), which then only check newer objects. Once an hour a
 become garbage. A process that is never idle also gets full collections, but less often; otherwise it would run out of memory.
 """
 
-from __future__ import annotations
-
 import gc
 import time
 from typing import Final

@@ -4,8 +4,6 @@ All outputs share ``MAX_BYTES``. Beyond that, the output that is furthest behind
 number.
 """
 
-from __future__ import annotations
-
 import io
 import logging
 import os
@@ -178,7 +176,7 @@ class Writer(Backlog):
                 with self._queue.lock:
                     self._lost -= lost
             self._sink.write(level, lines)
-        except (OSError, ValueError):  # ValueError: the stream is closed
+        except OSError, ValueError:  # ValueError: the stream is closed
             self.count_lost(lines)
 
 

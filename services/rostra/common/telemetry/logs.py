@@ -7,8 +7,6 @@ A line is formatted where it is logged, and reaches each output through ``log_qu
 Credentials in URLs are removed from every line, and the token of the failed request from every traceback.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import logging
@@ -129,7 +127,7 @@ class JsonFormatter(logging.Formatter):
             entry[name] = without_credentials(str(value)) if isinstance(value, str | Exception) else value
         try:
             return msgspec.json.encode(entry, enc_hook=str).decode()
-        except (UnicodeEncodeError, OverflowError):  # an unpaired surrogate, or a number of more than 64 bits
+        except UnicodeEncodeError, OverflowError:  # an unpaired surrogate, or a number of more than 64 bits
             return json.dumps(entry, default=str)
 
 

@@ -1,7 +1,5 @@
 """Exports the statistics of a role, which are groups of named values, as Prometheus gauges."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Logs the requests that access control would refuse, while it is in report mode and so refuses nothing."""
 
-from __future__ import annotations
-
 import logging
 from typing import Final
 

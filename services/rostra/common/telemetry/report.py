@@ -1,7 +1,5 @@
 """Writes the metrics of the process to its log on SIGUSR1: one line for each metric, under Consul's name if there is one."""
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

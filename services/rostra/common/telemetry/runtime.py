@@ -4,8 +4,6 @@ They cover what Python has in common with Go; asyncio tasks are reported as goro
 duration of garbage collections, which is measured continuously.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import resource

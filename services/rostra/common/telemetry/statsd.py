@@ -4,8 +4,6 @@ https://docs.datadoghq.com/developers/dogstatsd/datagram_shell/).
 Handling a request only updates numbers in memory. A timer sends what has changed, so a slow or missing server delays nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -4,8 +4,6 @@ The writer of ``prometheus_client`` checks and escapes every name and label in e
 writer caches that text, and produces the same bytes for the types that rostra has. Each scrape reads all values anew.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from functools import lru_cache

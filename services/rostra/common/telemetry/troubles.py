@@ -3,8 +3,6 @@
 A trouble is a persistent problem that a role reports and ``rostra status`` shows. The kinds are in ``rostra.common.model.troubles``.
 """
 
-from __future__ import annotations
-
 import logging
 from typing import Final
 

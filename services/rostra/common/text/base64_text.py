@@ -1,7 +1,5 @@
 """Decodes base64 as Consul does, in JSON and in files: RFC 4648, section 4, with padding. Line breaks are ignored; spaces are an error."""
 
-from __future__ import annotations
-
 from binascii import a2b_base64
 
 

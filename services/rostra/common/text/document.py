@@ -7,8 +7,6 @@ first file. HCL's grammar contains that of JSON, so one small parser reads both.
 There is no interpolation, as in Consul.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any, NoReturn

@@ -3,8 +3,6 @@
 The syntax is that of Go's ``time.ParseDuration``: numbers, each with a unit, without spaces. Only zero needs no unit.
 """
 
-from __future__ import annotations
-
 import re
 from decimal import Decimal
 from functools import lru_cache

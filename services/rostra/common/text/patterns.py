@@ -5,8 +5,6 @@ Patterns come from any client and run on the event loop. Python's ``re`` backtra
 proportional to at most the product of the pattern's size and the text's length, and this module limits both.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from functools import lru_cache

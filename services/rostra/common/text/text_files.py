@@ -1,7 +1,5 @@
 """Decodes text files of any system: with a byte-order mark, in UTF-16, with any line endings."""
 
-from __future__ import annotations
-
 import codecs
 import re
 

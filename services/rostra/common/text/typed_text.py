@@ -3,8 +3,6 @@
 Files and requests are UTF-8. Python decodes the command line with the locale, so text from there must be encoded with the locale again.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from contextlib import suppress

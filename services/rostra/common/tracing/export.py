@@ -4,8 +4,6 @@
 An error in these variables never stops the process, because a platform may set them for all its applications.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -1,8 +1,6 @@
 """Turns steps (one service's work on a traced request) into OpenTelemetry spans. Only this module needs the extra ``otel``, and only
 ``export`` imports it."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from typing import Final

@@ -5,8 +5,6 @@ If neither is enabled, a service only forwards the trace, which is the text that
 and numbers, but no text from the request or from an error, because such text may contain a token or a value.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Awaitable, Sequence

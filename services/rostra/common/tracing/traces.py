@@ -5,8 +5,6 @@ The ID comes from ``X-Request-Id``. It is unrelated to ``RequestHeader.request_i
 is forwarded without validation, so only what ``accept`` and ``parts`` return may reach a log, a header or a span.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 from typing import Final

@@ -1,8 +1,6 @@
 """Decides which responses of a blocking query are passed to a watch's handler, and when to query again. It does no I/O and reads no
 clock."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Container
 from hashlib import sha256

@@ -3,8 +3,6 @@
 No error message quotes a value, because the token, headers, URL and arguments may contain secrets.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final, Literal

@@ -3,8 +3,6 @@
 This module uses only the standard library, because ``rostra watch`` imports it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias
 from urllib.parse import quote

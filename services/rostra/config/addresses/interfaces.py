@@ -6,8 +6,6 @@ down, and the name of an interface is first compared as a whole, then as a regul
 RFC 2765 includes the IPv4-translated addresses. docs/reference/differences.md#addresses lists those that change a node's address.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from ipaddress import IPv4Interface, IPv6Interface, ip_interface, ip_network

@@ -1,7 +1,5 @@
 """Host name and network addresses of this machine."""
 
-from __future__ import annotations
-
 import array
 import fcntl
 import socket

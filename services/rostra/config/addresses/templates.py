@@ -4,8 +4,6 @@ The syntax is the part of Go's text/template that Consul's documentation uses: p
 whole numbers, parentheses, comments, and ``range`` with its dot. ``interfaces`` has the functions.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator, Mapping
@@ -140,7 +138,7 @@ class _Pipeline:
             raise ValueError(f"{self._text}: unknown function {name}: must be one of: {', '.join(self._functions)}")
         try:
             return function(*arguments)
-        except (TypeError, AttributeError):
+        except TypeError, AttributeError:
             raise ValueError(f"{self._text}: invalid arguments for {name}") from None
         except ValueError as error:
             raise ValueError(f"{self._text}: {error}") from None

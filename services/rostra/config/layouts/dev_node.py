@@ -1,8 +1,6 @@
 """The defaults with which a single role, started as ``rostra ROLE -dev``, finds the other roles of its node
 (docs/reference/processes.md#development-mode)."""
 
-from __future__ import annotations
-
 import os
 import re
 from typing import Final

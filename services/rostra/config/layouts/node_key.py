@@ -7,8 +7,6 @@ holds the merged settings by path: ``given`` has the paths that a file, variable
 ``Diagnostics`` collects warnings, and *problems*, which prevent the start.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,8 +1,6 @@
 """Lets a server's five services (gossip, consensus, catalog, dns, gateway) start as separate processes from one shared configuration, of
 which each uses its own part (docs/guides/operate/processes.md)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from rostra.common.model.addresses import host_port

@@ -1,7 +1,5 @@
 """The settings for scheduled backups, as rows of the settings table. ``rostra.config.key.Key`` explains the columns."""
 
-from __future__ import annotations
-
 from rostra.config.key import Key, Kind, Support
 
 WORKS = Support.WORKS

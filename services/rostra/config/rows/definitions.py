@@ -5,8 +5,6 @@ The positional arguments of a ``Key`` are its support, path, type, default and h
 start.
 """
 
-from __future__ import annotations
-
 from rostra.common.model.check_kinds import CHECK_KINDS
 from rostra.config.key import Key, Kind, Support
 

@@ -4,8 +4,6 @@ The positional arguments of a ``Key`` are its support, path, type, default and h
 ``zero`` the value that 0 and negative values stand for. ``HARMLESS`` marks a Consul setting that is accepted but has no effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, get_args
 

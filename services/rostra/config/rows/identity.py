@@ -5,8 +5,6 @@ default with ``-dev``, and ``why`` the reason for a default that differs from Co
 but has no effect.
 """
 
-from __future__ import annotations
-
 from rostra.config.key import Key, Kind, Support
 
 WORKS, HARMLESS = Support.WORKS, Support.HARMLESS

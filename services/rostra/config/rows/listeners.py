@@ -6,8 +6,6 @@ Consul's. With ``restricts``, only the values for which that function returns Tr
 warning. ``HARMLESS`` marks a Consul setting that is accepted but has no effect, and ``REFUSED`` one that prevents the start.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from rostra.config.key import Key, Kind, Support, Value

@@ -5,8 +5,6 @@ Each is a row of the settings table. The positional arguments of a ``Key`` are i
 its path in ``Settings``, and ``why`` the reason for the default. The path is empty for a flag that is not a setting.
 """
 
-from __future__ import annotations
-
 from rostra.config.key import Key, Kind, Support
 
 WORKS = Support.WORKS

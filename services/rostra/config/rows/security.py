@@ -4,8 +4,6 @@ type, default and help text. ``field`` is its path in ``Settings``, and ``why`` 
 An unsupported setting is ``REFUSED`` only if ignoring it would weaken security. Otherwise it is ``HARMLESS``: accepted without effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from rostra.config.key import Key, Kind, Support, Value

@@ -5,8 +5,6 @@ the value that 0 and negative values stand for, ``dev`` the default with ``-dev`
 Consul's. ``HARMLESS`` marks a Consul setting that is accepted but has no effect, and ``REFUSED`` one that prevents the start.
 """
 
-from __future__ import annotations
-
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.config.key import Key, Kind, Support
 

@@ -5,8 +5,6 @@ the value that 0 and negative values stand for, ``dev`` the default with ``-dev`
 Consul's. ``HARMLESS`` marks a Consul setting that is accepted but has no effect.
 """
 
-from __future__ import annotations
-
 from rostra.config.key import Key, Kind, Support
 
 WORKS, HARMLESS = Support.WORKS, Support.HARMLESS

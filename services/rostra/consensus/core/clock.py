@@ -5,8 +5,6 @@ on a monotonic clock. Only a new log takes it from the wall clock. The *date* is
 which then advances with the time until the next no-op.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from rostra.consensus.core.model import PeerId

@@ -4,8 +4,6 @@
 member.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from functools import cached_property
 

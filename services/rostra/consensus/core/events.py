@@ -1,7 +1,5 @@
 """The events that the Raft core emits. Its driver only logs and counts them; no event requires an action."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

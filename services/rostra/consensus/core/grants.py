@@ -15,8 +15,6 @@ that any client or reader has seen, and the follower can serve a read without a 
 A *round* is a number that the leader increments each time it sends appends; responses echo it.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from typing import Final

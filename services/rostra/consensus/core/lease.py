@@ -6,8 +6,6 @@ the promise, which allows for clocks whose rates differ by a tenth. The lease ho
 can be elected, because any two quorums share a voter.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 
 CLOCK_RATE_MARGIN = 0.9

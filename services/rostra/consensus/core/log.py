@@ -11,8 +11,6 @@ an entry that was truncated and then replaced is never confused with the old ent
 The size of every entry is in memory. So each limit in bytes is turned into an index before anything is read.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_left, bisect_right
 from collections import deque

@@ -4,8 +4,6 @@ Each message has the cluster ID, both peers and the sender's term. Messages are 
 messages to several peers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

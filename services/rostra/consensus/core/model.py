@@ -4,8 +4,6 @@ They are ``msgspec`` structs because most of them are encoded to bytes, and beca
 dataclass takes ten times as long to create.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -5,8 +5,6 @@ After a single write, nothing follows that could share a message, so the delay i
 likely another write is. So the delay grows with the duration of the series.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

@@ -8,8 +8,6 @@ A *round* is a number that the leader increments each time it sends appends; res
 leadership for waiting reads.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 from collections import deque

@@ -1,7 +1,5 @@
 """Calculations with majorities: the value that a quorum has reached."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TypeVar
 

@@ -20,8 +20,6 @@ leader's wall clock, which no-op entries record. A *round* numbers the appends o
 which all members must understand before it is used.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 from collections import deque

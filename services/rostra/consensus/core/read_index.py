@@ -5,8 +5,6 @@ sent *after* the arrival. A round serves exactly the reads that arrived before i
 the next one.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 

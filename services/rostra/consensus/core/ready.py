@@ -1,7 +1,5 @@
 """The output and the limits of the Raft core. The core does no I/O: it returns its effects as a ``Ready``, and its driver performs them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec import Struct

@@ -4,8 +4,6 @@ All limits follow from one number, the *allowance*: the size of the latest snaps
 written again only after as many bytes of entries, and the disk holds a small multiple of the state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

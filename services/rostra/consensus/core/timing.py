@@ -1,7 +1,5 @@
 """The timeouts of the protocol, and how ``raft_multiplier`` scales them."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

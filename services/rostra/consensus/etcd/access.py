@@ -1,7 +1,5 @@
 """The interface through which the etcd backend calls etcd. ``Members`` implements it, with retries across the etcd members."""
 
-from __future__ import annotations
-
 from contextlib import AbstractAsyncContextManager
 from typing import Final, Protocol
 

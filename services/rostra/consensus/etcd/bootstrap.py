@@ -1,8 +1,6 @@
 """Builds the etcd transactions that create a new log. The cluster ID and the first entry are written in one transaction, so if several
 servers try, exactly one succeeds."""
 
-from __future__ import annotations
-
 from rostra.consensus.core.model import EntryKind
 from rostra.consensus.etcd.keys import Batch, Cluster, Keys, Snapshot, encode_batch, encode_record
 from rostra.consensus.etcd.methods import is_missing, put, transaction

@@ -5,8 +5,6 @@ also carries the wall clock of the server that wrote it. If this server's clock 
 ``clock_off``.
 """
 
-from __future__ import annotations
-
 import time
 
 from rostra.common.telemetry.clock_check import BOUND_S, SERVER_GRACE_S, ClockCheck

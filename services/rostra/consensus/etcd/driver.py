@@ -11,8 +11,6 @@ is a version of the command set. etcd is *stuck* if requests for keys time out, 
 request waits by default.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

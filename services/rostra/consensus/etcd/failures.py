@@ -3,8 +3,6 @@
 Only some failures prove that etcd did nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from enum import Enum, auto
 from typing import Final

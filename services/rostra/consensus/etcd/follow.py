@@ -8,8 +8,6 @@ that it must be read again, ``Unproven`` that an older version wrote a batch wit
 lost entries that this server has. A *command level* is a version of the command set.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random
@@ -71,7 +69,7 @@ class Follower:
                 self.state.add_batches(kvs, is_proven=is_proven)
             except Unproven:
                 await self.read_to_end(HOLD_S)
-        except (Behind, RostraError):  # ``run`` then hits the same error, and reports it
+        except Behind, RostraError:  # ``run`` then hits the same error, and reports it
             self.catch_up_again()
         self.on_change()
 
@@ -95,7 +93,7 @@ class Follower:
         """Adds a batch that this server has just appended, unless the watch was faster."""
         try:
             self.state.add_batch(first, batch, value)
-        except (Behind, Unsupported):  # ``run`` then hits the same error, and raises it
+        except Behind, Unsupported:  # ``run`` then hits the same error, and raises it
             self.catch_up_again()
         self.on_change()
 
@@ -111,7 +109,7 @@ class Follower:
             try:
                 await self._catch_up()
                 await self._watch()
-            except (Behind, Compacted):
+            except Behind, Compacted:
                 pass  # not a fault: the next iteration reads the log again, from a snapshot if it was trimmed
             except Restored as error:
                 self._report_restored(error)

@@ -4,8 +4,6 @@ The results go to metrics, the agent log and ``rostra status``. etcd rejects wri
 administrator can fix that, so this module warns in advance.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -13,8 +13,6 @@ All keys share a prefix. Every server watches the range from ``cluster`` to ``sn
 values are JSON, so that an administrator can read them with ``etcdctl``.
 """
 
-from __future__ import annotations
-
 from typing import Final, TypeVar
 
 import msgspec

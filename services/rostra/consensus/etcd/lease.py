@@ -11,8 +11,6 @@ A server is *admitted* (may use the log) once it knows that the log is not anoth
 the log's servers in gossip. ``own.process`` is a random ID that differs after each start.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

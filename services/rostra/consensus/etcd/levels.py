@@ -4,8 +4,6 @@ The level is the version of the command format that every server must understand
 that joins at the same moment never applies a command that it does not understand: it exits with a message instead.
 """
 
-from __future__ import annotations
-
 from rostra.consensus.etcd.access import Access
 from rostra.consensus.etcd.keys import Cluster, decode_record, encode_record
 from rostra.consensus.etcd.methods import get, is_unchanged, put, transaction

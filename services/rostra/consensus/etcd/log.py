@@ -15,8 +15,6 @@ the preceding entry, which the appending server has seen. So a command that is r
 elected.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from typing import Final, NamedTuple

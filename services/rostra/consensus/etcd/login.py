@@ -1,7 +1,5 @@
 """Logs in to etcd with a user name and password, and renews the resulting auth token. By default, etcd's tokens expire after 5 minutes."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from typing import Final

@@ -3,8 +3,6 @@
 At most one state machine on a server is the *primary*, which takes the snapshots and does the leader's work.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

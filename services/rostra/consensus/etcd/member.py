@@ -1,7 +1,5 @@
 """The connection to one member of the etcd cluster: its gRPC channel, and the watches on it. ``Members`` adds retries and failover."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import weakref
@@ -78,7 +76,7 @@ class Member:
             response = await call.read()
         except aio.AioRpcError as error:
             raise Failure.from_rpc_error(error) from None
-        except (asyncio.InvalidStateError, aio.UsageError):  # what gRPC raises for a write to a broken stream
+        except asyncio.InvalidStateError, aio.UsageError:  # what gRPC raises for a write to a broken stream
             raise Failure(f"{self.endpoint} closed the stream") from None
         finally:
             call.cancel()

@@ -4,8 +4,6 @@ Each member has its own channel, and this module chooses among them. A single gR
 hangs (measured: 12 s without a response).
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

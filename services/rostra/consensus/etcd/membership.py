@@ -3,8 +3,6 @@
 The members are the servers that have a key in etcd.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The methods of etcd's API that this package calls, and short forms of its requests (https://etcd.io/docs/v3.5/learning/api/)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, Generic, TypeVar
 

@@ -7,8 +7,6 @@ only one round is in flight at a time.
 Neither the leader nor its lease is involved. A wrong clock, or an administrator who revokes the lease, could make a lease-based read stale.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 
@@ -78,5 +76,5 @@ class Reads:
             async with asyncio.timeout(ATTEMPT_S):
                 await self._follower.wait_until_caught_up()
                 return self._follower.state.log.last_index if await self._follower.read_to_end(ATTEMPT_S) else 0
-        except (RostraError, TimeoutError):
+        except RostraError, TimeoutError:
             return 0

@@ -1,7 +1,5 @@
 """Assembles the consensus role for the etcd backend. The agent uses it instead of ``rostra.consensus.raft.role``."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

@@ -8,8 +8,6 @@ No step assumes that an error means that etcd did nothing. The transaction that 
 one that deletes the parts of a failed snapshot requires that no snapshot was published. So the two may arrive in any order.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import secrets

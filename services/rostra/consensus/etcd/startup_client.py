@@ -3,8 +3,6 @@
 This client holds no lease, so it is not a member of the cluster and never becomes the leader.
 """
 
-from __future__ import annotations
-
 import random
 import secrets
 import time

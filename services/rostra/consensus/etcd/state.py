@@ -8,8 +8,6 @@ before 0.5 wrote it. A *catch-up* reads the log to its end, in pages of batches.
 covers are deleted. ``Behind`` is raised when a new catch-up is needed.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterable
 from typing import Final, NoReturn

@@ -1,8 +1,6 @@
 """Publishes the persistent problems (troubles) that a server has with etcd or with the other servers, so that ``rostra status`` shows them
 (docs/reference/status.md#troubles)."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from typing import Final

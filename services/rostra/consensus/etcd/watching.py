@@ -1,8 +1,6 @@
 """One watch on one etcd member. It fails when the member loses contact with the other members, or when the caller cancels it because the
 member hangs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 from types import TracebackType
@@ -29,7 +27,7 @@ class Watch:
     async def __aenter__(self) -> Self:
         try:
             await self._wait_for(self._call.write(wire_pb2.WatchRequest(create_request=self._request)))
-        except (aio.AioRpcError, asyncio.InvalidStateError, aio.UsageError):  # gRPC raises any of them for a broken stream
+        except aio.AioRpcError, asyncio.InvalidStateError, aio.UsageError:  # gRPC raises any of them for a broken stream
             self._call.cancel()
             raise Unavailable("etcd closed the watch") from None
         except BaseException:

@@ -6,8 +6,6 @@ with that nonce. So an attempt that succeeded but whose response was lost is rec
 ``tracked_position`` is set once the batch has arrived; ``has_skipped`` means that the log has skipped entries, which may have included it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import time
@@ -221,7 +219,7 @@ class Writer:
                 await asyncio.sleep(RETRY_S)
             except UnknownOutcome:
                 undecided_index = first
-            except (Declined, NoLeader):
+            except Declined, NoLeader:
                 if not undecided_index:
                     raise
                 await asyncio.sleep(RETRY_S)

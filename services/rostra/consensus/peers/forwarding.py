@@ -4,8 +4,6 @@ The stream opens with a Hello message, in which this server identifies itself. T
 ``only_in_term``, if not 0, is the only term in which the commands may be appended, and ``level`` is their format version.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Sequence

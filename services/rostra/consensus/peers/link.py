@@ -1,8 +1,6 @@
 """Carries Raft messages to one peer over a *link*: a queue, and a stream that is reopened after a failure. A stream opens with an exchange
 of Hello messages, in which each side identifies its node and cluster. Messages may be lost when the stream breaks; Raft resends them."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

@@ -7,8 +7,6 @@ channel to the old one is closed, which cancels every stream and call on it. Cal
 that the caller is a server.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """The stream that sends a snapshot to a peer, in chunks, from the offset that the peer already has."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import zlib

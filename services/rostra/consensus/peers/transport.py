@@ -1,7 +1,5 @@
 """The interface through which the Raft driver sends messages, snapshots and forwarded proposals to the other servers."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

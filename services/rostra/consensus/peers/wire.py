@@ -1,8 +1,6 @@
 """Converts Raft messages to protobuf messages and back (proto/rostra/v1/raft.proto). A *level* is a version of the command format. A *read
 grant* is a lease that the leader gives to a follower for serving reads."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final, TypeAlias, assert_never
 

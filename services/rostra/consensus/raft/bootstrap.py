@@ -15,8 +15,6 @@ A server's *command level* is the version of the command format that it understa
 ``common_level`` is the lowest one among the new members. A *joining dev agent* is a ``-dev`` server that was started with join addresses.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -4,8 +4,6 @@ Two Raft logs cannot be combined. So a dev agent with join addresses restarts, w
 cluster. That is the cluster with a leader that has the oldest server; a server that is not a joining dev agent counts as oldest.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Sequence

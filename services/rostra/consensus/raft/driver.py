@@ -12,8 +12,6 @@ The *hint* is the current read index, published in shared memory so that other p
 forwards no writes. A *trouble* is a persistent problem that ``rostra status`` shows.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

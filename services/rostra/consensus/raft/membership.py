@@ -3,8 +3,6 @@
 A Raft member is a *store*: a node ID together with the ID of that node's log on disk.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -1,8 +1,6 @@
 """Collects proposals for the Raft driver. It enforces their limits, appends all proposals of one driver iteration (a *turn*) to the log in
 one batch, and completes each caller's future when the outcome is known."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Sequence

@@ -1,8 +1,6 @@
 """Batches the linearizable reads that wait for a Raft read index. All readers that arrive within one iteration (a *turn*) of the Raft
 driver share one request to the core."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Callable, Iterable

@@ -1,8 +1,6 @@
 """Assembles the consensus role for the Raft backend: the log store, the Raft driver, bootstrap, and the gRPC services. A *dev agent* is a
 server started with ``-dev``. The *hint* is the read index, published in shared memory for the other processes on this host."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

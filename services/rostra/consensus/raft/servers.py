@@ -1,8 +1,6 @@
 """Tracks the servers of this datacenter in gossip. Raft needs their addresses, and bootstrap needs to know which of them are waiting for a
 cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator, Sequence

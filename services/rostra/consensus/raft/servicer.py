@@ -5,8 +5,6 @@ Hello message, which names the sender's node, datacenter, cluster and protocol v
 use one initial configuration and no other; then all write it.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 import zlib

@@ -8,8 +8,6 @@ A server is *stalled* when work that it waits for, such as a log write, has not 
 pending disk work to that detection.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import math

@@ -1,7 +1,5 @@
 """Logs what a server without a leader is waiting for."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Collection

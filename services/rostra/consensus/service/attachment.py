@@ -7,8 +7,6 @@ one reads large slices.
 Of the state machines on one server, at most one is the *primary*, which takes the snapshots.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque

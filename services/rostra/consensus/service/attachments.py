@@ -5,8 +5,6 @@ and unfit to lead, when work that it waits for has not advanced for too long. ``
 changes when it advances.
 """
 
-from __future__ import annotations
-
 import math
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Sequence

@@ -1,7 +1,5 @@
 """Converts consensus values to protobuf messages and back. Only the servicers and the peer transport use this module."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 

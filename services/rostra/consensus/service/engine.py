@@ -1,8 +1,6 @@
 """The interface of an *engine*, the replicated log behind ``ConsensusServicer``. The Raft backend (``raft``) and the etcd backend
 (``etcd``) implement it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Protocol

@@ -11,8 +11,6 @@ Each server polls the others for the state of their *links*: whom their gossip a
 - ``unreached_by_catalog``: the servers whose server port its catalog cannot reach.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Collection, Mapping, Sequence

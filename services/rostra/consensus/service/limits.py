@@ -1,7 +1,5 @@
 """The limits of a consensus server, and what happens when each is exceeded."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from rostra.common.model.keys import MAX_COMMAND_BYTES

@@ -1,7 +1,5 @@
 """Raft metrics under Consul's names."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -5,8 +5,6 @@ committed. If an entry of another term is committed there, the proposal never wi
 in time.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

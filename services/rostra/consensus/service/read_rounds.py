@@ -4,8 +4,6 @@ The first attempt only adds a callback to the engine's read batch. Without its o
 the event loop. If the first attempt fails, because there is no leader yet or a response was lost, a task retries until the round times out.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from rostra.common.loop.deadlines import Deadlines

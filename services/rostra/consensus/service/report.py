@@ -1,8 +1,6 @@
 """Formats Raft's state for operators: the log messages for the Raft core's events, and the ``raft`` values of ``rostra info`` under
 Consul's names."""
 
-from __future__ import annotations
-
 import logging
 import math
 

@@ -1,7 +1,5 @@
 """Handles the requests of one bidirectional stream concurrently, and sends the responses in the order in which the work completes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Coroutine
 from typing import Any, Generic, TypeVar

@@ -6,8 +6,6 @@ pending, each kind with a *progress marker* that changes whenever that work adva
 for long enough. The module is pure: the caller passes the time.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Mapping

@@ -7,8 +7,6 @@ over to one that has no fault, and whose longest recent wait is at most half its
 Writes pause until the successor has the whole log, so a server that has been behind for ``STALL_S`` is never chosen.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

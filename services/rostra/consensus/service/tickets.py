@@ -5,8 +5,6 @@ carries a ticket that is valid only for that receiver. To verify it, the receive
 digests of their tickets, and compares them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import hashlib
@@ -104,7 +102,7 @@ class TicketCheck:
     async def _fetch_digest(self, server: PeerId) -> None:
         try:
             status = await self._get_status(server)
-        except (RostraError, aio.UsageError):  # it is down, or this server stops
+        except RostraError, aio.UsageError:  # it is down, or this server stops
             return
         if status.id.node_id != server.node_id:
             return

@@ -4,8 +4,6 @@ It can be read in the event loop at any time, without waiting. It may be behind 
 variants contact them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """A value whose changes can be watched. A slow watcher may miss changes in between, but never the last one."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Generic, TypeVar

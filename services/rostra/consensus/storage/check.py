@@ -9,8 +9,6 @@ snapshot that the log refers to, and every page and value of the log. For a smal
 that it reads itself, as always.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os
@@ -135,7 +133,7 @@ def _check_promise(directory: Path) -> None:
         decode_configuration(path.read_bytes())
     except FileNotFoundError:
         return
-    except (msgspec.MsgspecError, ValueError):
+    except msgspec.MsgspecError, ValueError:
         raise StorageDamaged(
             f"{path} is corrupt. If this server has been a member of its cluster, delete the file: nothing is lost. If the cluster has "
             f"never had a leader, move the directory {directory} away on each server, and restart all servers"

@@ -9,8 +9,6 @@ The *mark* is LMDB's record of the journal's generation and size. The *reserve* 
 *restore* is a write that replaces the whole log with a snapshot.
 """
 
-from __future__ import annotations
-
 import contextlib
 import random
 from collections.abc import Iterator, Sequence

@@ -14,8 +14,6 @@ causes a warning.
 Versions before 0.4 neither write nor read a seal. In their journals, corruption shows only as a bad record that is followed by a good one.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import struct

@@ -4,8 +4,6 @@
 The log starts after an empty snapshot, as if the entries before it had been compacted.
 """
 
-from __future__ import annotations
-
 from rostra.consensus.core.configuration import Configuration
 from rostra.consensus.core.model import SnapshotMeta
 

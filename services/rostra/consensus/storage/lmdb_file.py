@@ -6,8 +6,6 @@ a compacted copy.
 All file descriptors stay open. So writing the log never needs a new one, and continues when the process has run out of them.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
@@ -83,7 +81,7 @@ class LmdbFile:
                     self.environment.copyfd(file.fileno(), compact=True)
                     sync_file(file.fileno())
                 copy = LmdbFile(path, self._map_size)
-            except (OSError, lmdb.Error):
+            except OSError, lmdb.Error:
                 path.unlink(missing_ok=True)
                 _lock_of(path).unlink(missing_ok=True)
                 return None

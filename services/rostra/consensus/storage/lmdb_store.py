@@ -18,8 +18,6 @@ What happens on a fault:
 - *Power cut*: LMDB writes changed pages to new locations, and the root last. So a start finds either the old tree or the new one.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import os

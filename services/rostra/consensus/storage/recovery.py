@@ -6,8 +6,6 @@ survivors elect a server with the most complete log, as always. Entries that onl
 the recovery.
 """
 
-from __future__ import annotations
-
 import logging
 import uuid
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Access to snapshots from the event loop. All file operations run in one named thread."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import Future

@@ -9,8 +9,6 @@ Receiving a snapshot may be interrupted and resumed, at the offset given by the 
 data. The sender's length and checksum reveal this at the end, and the snapshot is then discarded and sent again from the start.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -5,8 +5,6 @@ so that one fsync serves them all. Reads come from another thread, and only requ
 which wraps ``LmdbStore``, is the durable store; the same tests run with both.
 """
 
-from __future__ import annotations
-
 import math
 import uuid
 from collections.abc import Sequence

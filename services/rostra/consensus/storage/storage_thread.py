@@ -3,8 +3,6 @@
 The core limits the queue: it accepts no more entries while ``Options.max_unstable_bytes`` are waiting.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

@@ -4,8 +4,6 @@ fitted into a message.
 A record's *owner* is its DNS name, and its *body* is the rest of the packed record. The *qname* is the name in the question.
 """
 
-from __future__ import annotations
-
 import enum
 import random
 

@@ -9,8 +9,6 @@ A record's *owner* is its name, and its *body* is the rest. An answer's ``choice
 reproduce Consul's deviations from the RFCs.
 """
 
-from __future__ import annotations
-
 from itertools import islice
 from typing import Final, assert_never
 

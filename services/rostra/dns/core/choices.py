@@ -4,8 +4,6 @@ The order is a weighted draw without replacement (Efraimidis and Spirakis, 2006)
 often. Records with weight 0 come after all others.
 """
 
-from __future__ import annotations
-
 import heapq
 import random
 from collections.abc import Callable, Iterable

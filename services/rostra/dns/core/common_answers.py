@@ -1,7 +1,5 @@
 """Builds the DNS answers that the handlers for several kinds of names share: negative answers, address records and CNAMEs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from operator import attrgetter
 from typing import Final

@@ -11,8 +11,6 @@ A name's *zone* is the served domain that contains it, and its *form* is its par
 encode it within the size that the client accepts.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from functools import partial

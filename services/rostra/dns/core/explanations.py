@@ -2,8 +2,6 @@
 is *usable* if neither its health nor its address excludes it. ``view.fragment`` returns an entry's DNS records, and ``view.memo`` caches a
 value until the view changes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from typing import Final, NamedTuple

@@ -2,8 +2,6 @@
 refused. ``empty_name`` is the answer for a name that exists only because there are names under it. ``settings.compat`` has switches that
 reproduce Consul's deviations from the RFCs."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

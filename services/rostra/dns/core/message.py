@@ -7,8 +7,6 @@ A record's *owner* is its name, and its *body* is the rest of the packed record.
 shuffled for each response, of which only some may fit.
 """
 
-from __future__ import annotations
-
 import random
 import struct
 from collections.abc import Iterable, Sequence

@@ -5,8 +5,6 @@ From right to left, a name has an optional ``DC`` or ``DC.dc``, then a word for 
 nothing about existence; ``answers`` looks that up. Labels are in lower case. A name with a label that is not UTF-8 does not exist.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from ipaddress import IPv4Address, IPv6Address
 from typing import Final, TypeAlias

@@ -4,8 +4,6 @@ A record's *body* is the packed record without its name. ``view.memo`` caches a 
 switches that reproduce Consul's deviations from the RFCs.
 """
 
-from __future__ import annotations
-
 from ipaddress import IPv4Address, IPv6Address
 from typing import Final
 

@@ -1,8 +1,6 @@
 """Builds the DNS answers for a prepared query (https://developer.hashicorp.com/consul/docs/services/discovery/dns-static-lookups): the
 records of the instances that it found, with the TTL of the query."""
 
-from __future__ import annotations
-
 import math
 
 from msgspec.structs import replace

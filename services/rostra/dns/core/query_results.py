@@ -1,7 +1,5 @@
 """The results of prepared queries, which the I/O-free DNS core takes as input."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from types import MappingProxyType

@@ -3,8 +3,6 @@
 A record's *owner* is its name, and its *body* is the rest: type, class, TTL and data.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from collections.abc import Mapping

@@ -5,8 +5,6 @@ value until the view changes. An answer's ``choices`` are the records that are s
 that reproduce Consul's deviations from the RFCs.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from typing import Final, TypeAlias

@@ -1,7 +1,5 @@
 """The settings of the DNS role: the user's ``DnsConfig``, plus where to listen."""
 
-from __future__ import annotations
-
 import ssl
 
 from rostra.common.dns_config import DnsConfig

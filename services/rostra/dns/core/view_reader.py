@@ -1,7 +1,5 @@
 """Reads the views for one answer, and records the dependencies of that answer, so that it can be cached."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final, TypeAlias
 

@@ -4,8 +4,6 @@ dnslib packs records (``rostra.dns.core.records``). Queries have a dedicated par
 case is handled in this module, and no compression pointer is ever followed. dnslib would take 20 µs for a question.
 """
 
-from __future__ import annotations
-
 import enum
 import struct
 from ipaddress import ip_address
@@ -158,7 +156,7 @@ def lifetime_s(message: bytes) -> int:
     Returns 0 if the message has neither, or if these records are malformed."""
     try:
         ttls = _read_ttls(message)
-    except (_MalformedError, struct.error, IndexError):
+    except _MalformedError, struct.error, IndexError:
         return 0
     return min(ttls) if ttls and max(ttls) <= _MAX_TTL_S else 0
 

@@ -4,8 +4,6 @@ A record's *body* is the packed record without its name. A ``Choice`` is one of 
 includes the target's address and TXT records.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping
 from functools import lru_cache

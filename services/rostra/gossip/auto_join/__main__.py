@@ -1,8 +1,6 @@
 """The child process that finds join addresses at a cloud provider. It reads the key=value pairs of an auto-join entry as JSON from standard
 input, and prints one address on each line."""
 
-from __future__ import annotations
-
 import importlib
 import json
 import sys

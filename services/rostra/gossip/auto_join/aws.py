@@ -1,7 +1,5 @@
 """Auto-join with ``provider=aws``: finds the addresses of the running EC2 instances or ECS tasks that have a given tag."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 

@@ -1,8 +1,6 @@
 """Evaluates an auto-join entry (a *lookup*): runs the user's command or a cloud provider's helper as a child process, and reads the
 addresses that it prints."""
 
-from __future__ import annotations
-
 import json
 import logging
 import re

@@ -4,8 +4,6 @@
 Unlike in Consul, a pod need not be ready: a server is ready only after it has joined the others.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Any, Final

@@ -1,8 +1,6 @@
 """Resolves a name conflict as Serf does: if two processes use one name, the other members vote by reporting the address that they know for
 it (docs/design/gossip-wire.md, section 12.7)."""
 
-from __future__ import annotations
-
 from rostra.gossip.serf.queries import QueryKey
 from rostra.gossip.wire.address import Address
 from rostra.gossip.wire.errors import WireError

@@ -4,8 +4,6 @@
 The member broadcasts a leave intent, then a message that it has left, and then waits while that message spreads.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 from collections.abc import Callable

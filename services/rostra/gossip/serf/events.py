@@ -1,8 +1,6 @@
 """Deduplicates Serf's user events, so that each is delivered once, within a window of Lamport time (docs/design/gossip-wire.md, section
 12.6)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from itertools import islice

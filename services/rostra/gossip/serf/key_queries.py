@@ -1,8 +1,6 @@
 """Applies one of Serf's keyring queries, which change or list the keys of a whole pool, to this member's keyring
 (docs/design/gossip-wire.md, section 12.7)."""
 
-from __future__ import annotations
-
 import enum
 from typing import Final
 

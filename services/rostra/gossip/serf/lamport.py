@@ -1,7 +1,5 @@
 """Lamport clocks (Lamport 1978; docs/design/gossip-wire.md, section 12.2)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 LAST_TIME: Final = 2**64 - 1

@@ -12,8 +12,6 @@ member. A member is *gone* if it has failed or left. To *prune* it is to remove 
 it from the catalog.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Callable, Collection, Mapping

@@ -7,8 +7,6 @@ Each *row* describes one member. A row that equals our own byte for byte is not 
 is nearly every row.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import islice
 from typing import Final

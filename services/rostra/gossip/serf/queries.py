@@ -4,8 +4,6 @@
 It deduplicates received queries, and matches responses to this member's own queries.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Sequence

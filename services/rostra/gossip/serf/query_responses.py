@@ -1,8 +1,6 @@
 """Responds to queries from other members. Serf's internal queries get a response. Those of applications get only an ack, because an agent
 has no handlers for them (docs/design/gossip-wire.md, sections 12.6 and 12.7)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
@@ -103,7 +101,7 @@ class QueryResponder:
                         is_match = size_of_patterns <= MAX_SIZE and pattern.is_found_in(local.tags.get(tag, ""))
                 if not is_match:
                     return False
-        except (WireError, PatternError):  # a filter that cannot be evaluated does not match
+        except WireError, PatternError:  # a filter that cannot be evaluated does not match
             return False
         return True
 

@@ -1,8 +1,6 @@
 """A ring buffer of the user events or queries seen at the most recent Lamport times, so that each is processed only once
 (docs/design/gossip-wire.md, section 12.6)."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Hashable, Iterator
 from typing import Final, Generic, NamedTuple, TypeVar
 

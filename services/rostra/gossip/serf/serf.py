@@ -10,8 +10,6 @@ It has two outputs to other members: broadcasts, which it adds to ``queues``, an
 that claims this member's name starts a vote of the pool.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ A LAN pool has the members of one datacenter; the WAN pool has only servers. Rul
 members without rostra's tags (plain Serf agents). They are harmless: only members with rostra's tags are ever treated as servers.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Callable, Sequence
 from typing import Final, TypeAlias

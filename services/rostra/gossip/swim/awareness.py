@@ -1,7 +1,5 @@
 """Local health (Lifeguard, LHA-Probe): a member that performs badly itself gives other members more time before it suspects them."""
 
-from __future__ import annotations
-
 
 class Awareness:
     """A health score from 0 (healthy) to ``maximum - 1``."""

@@ -1,8 +1,6 @@
 """The piggyback queue (SWIM section 4.1; gossip-wire section 11). Broadcasts are added to packets that are sent anyway. Each is sent a
 limited number of times, the least transmitted first."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Hashable
 from typing import Final, NamedTuple

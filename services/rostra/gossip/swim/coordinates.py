@@ -3,8 +3,6 @@ member's coordinate, until the distance between two coordinates estimates the ro
 *height* (the latency of the member's own access link), an *adjustment* (a correction from recent prediction errors) and an *error* (its
 uncertainty). *Gravity* pulls all coordinates weakly towards the origin, so that they do not drift away."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections import deque

@@ -2,8 +2,6 @@
 gossip interval (SWIM section 4.1; gossip-wire section 11). *Broadcasts* are queued messages for the whole pool: memberlist's alive, suspect
 and dead messages (``node_queue``), and those of Serf, the layer above."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -9,8 +9,6 @@ A *row* is one member's entry in a push-pull, the full state exchange over TCP. 
 name from another address; its sender is the *claimant*. A member is *gone* if it is dead or has left. Its *meta* holds its encoded tags.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 import random

@@ -11,8 +11,6 @@ A *duplicate* is a member with this member's node ID, or with the same name in d
 catalog, it is the same node.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 from collections.abc import Callable, Iterable

@@ -3,8 +3,6 @@
 the target on this member's behalf, and sends a nack if it gets no ack. A *search* is a ping to a node that is not a member. The ``pmax`` of
 a member is the highest protocol version that it supports."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Callable, Sequence

@@ -1,8 +1,6 @@
 """Suspicion timeout (Lifeguard, LHA-Suspicion; gossip-wire section 9.5). Starts at the maximum and decreases with each independent
 confirmation, so that one slow accuser alone cannot evict a healthy member."""
 
-from __future__ import annotations
-
 import math
 
 from rostra.gossip.swim.timing import Timing

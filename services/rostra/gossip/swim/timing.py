@@ -1,7 +1,5 @@
 """All intervals, timeouts and counts of one pool, as profiles (gossip-wire sections 11.1, 12.4 and 16.3). All times are in seconds."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

@@ -3,8 +3,6 @@
 A probe is a UDP ping with a TCP ping as a fallback. Load only delays the UDP responses, whereas a firewall drops all of them.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """The address of a member: one IP address and port for both datagrams and streams."""
 
-from __future__ import annotations
-
 import functools
 import ipaddress
 from typing import Final, NamedTuple

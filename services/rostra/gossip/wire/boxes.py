@@ -4,8 +4,6 @@ A box, the encrypted form of a message, is ``version u8 | nonce 12 | ciphertext 
 We send version 1 and accept both.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final

@@ -2,8 +2,6 @@
 5). The *label* is an optional name in front of each datagram and stream, which keeps different pools apart. A *box* is a message encrypted
 with AES-GCM. On a stream, a *frame* is a box with a header that gives its size."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """The only error of the codec, and the closed list of its reasons. Each reason is a label of a metric."""
 
-from __future__ import annotations
-
 import enum
 
 

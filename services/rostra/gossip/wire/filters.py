@@ -1,7 +1,5 @@
 """Query filters (gossip-wire section 12): select the members that respond, by name or by the value of a tag."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TypeAlias
 

@@ -1,7 +1,5 @@
 """The encryption keys of a pool (gossip-wire section 4). The primary key encrypts; all keys decrypt."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 from collections.abc import Sequence
@@ -60,7 +58,7 @@ def decode_key(text: str) -> bytes:
     """Decodes a key from base64, as operators write it."""
     try:
         key = base64.b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise BadRequest("a gossip key must be base64-encoded", field="encrypt") from None
     if len(key) not in KEY_SIZES:
         raise BadRequest(f"a gossip key must be 16, 24 or 32 bytes long, got {len(key)}", field="encrypt")

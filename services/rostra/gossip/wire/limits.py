@@ -4,8 +4,6 @@ The limits are memberlist's own where it has them (20 MiB for a stream, 40 MiB d
 above anything that a real peer was seen to send.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 PACKET_EXPANDED_BYTES: Final = 256 * 1024

@@ -1,8 +1,6 @@
 """LZW in the format of Go's ``compress/lzw`` (gossip-wire section 3.4): least significant bit first, eight literal bits, codes of 9 to 12
 bits, code 256 clears the table, code 257 ends the data. Tested byte for byte against packets of real peers."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from rostra.gossip.wire.errors import Reason, WireError

@@ -2,8 +2,6 @@
 TCP, and a *row* is one member in it. A member's *meta* holds its encoded tags, and ``versions`` the protocol versions that it supports. A
 ``Record`` converts between a struct and its msgpack map."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Collection
 from typing import Any, Final, TypeAlias

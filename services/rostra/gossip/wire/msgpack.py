@@ -5,8 +5,6 @@ The C library decodes. Its limits reject a header that announces more than ``COL
 1024.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final, cast
 

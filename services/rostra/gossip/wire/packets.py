@@ -1,8 +1,6 @@
 """Encodes and decodes the layers of a gossip datagram inside its label and encryption: checksum, compression, and compound messages, which
 pack several messages into one (gossip-wire sections 3.2 to 3.5)."""
 
-from __future__ import annotations
-
 import functools
 import struct
 import zlib

@@ -4,8 +4,6 @@ When reading, unknown keys are ignored, a missing key or nil gives the zero valu
 When writing, the keys are in alphabetical order, as real peers send them.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from typing import Any, Generic, NamedTuple, TypeVar
@@ -98,7 +96,7 @@ def octets(value: object) -> bytes:
     if isinstance(value, list):  # an array of integers is accepted for bytes
         try:
             return bytes(value)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             raise WireError(Reason.MALFORMED, "not bytes") from None
     if not isinstance(value, bytes):
         raise WireError(Reason.MALFORMED, "not bytes")

@@ -3,8 +3,6 @@
 ``ltime`` is a Lamport time. A ``Record`` converts between a struct and its msgpack map. Long decodings are generators (``CooperativeTask``)
 that yield the cost of each step, so that the caller can pause between steps."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Collection, Mapping
 from typing import Any, Final, TypeAlias

@@ -3,8 +3,6 @@
 is an encrypted message with a header that gives its size. A *push-pull* carries a member's full state, with one *row* for each member that
 it knows."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from rostra.gossip.wire import limits

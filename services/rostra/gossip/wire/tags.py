@@ -1,7 +1,5 @@
 """Tags in the meta of a member (gossip-wire section 12.1): the byte ``ff`` and a map. Before Serf protocol 3, meta was only the role."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

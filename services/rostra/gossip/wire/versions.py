@@ -1,7 +1,5 @@
 """The six version numbers of a member: range and current version of memberlist's protocol and of Serf's (gossip-wire section 8)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 

@@ -6,8 +6,6 @@ A task is a generator. Each ``yield`` ends a step, returns the cost of the step,
 that the same seed replays the same steps.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Generator, Iterator

@@ -1,7 +1,5 @@
 """Alias check: has the worst status of the checks of another node or service."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service

@@ -1,7 +1,5 @@
 """Opens the connections of checks. A name lookup that hangs delays no other check. Errors have Consul's texts."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
@@ -157,7 +155,7 @@ def is_this_host(host: str) -> bool:
         with socket.socket(socket.AF_INET6 if address.version == 6 else socket.AF_INET, socket.SOCK_DGRAM) as probe:
             probe.connect((host, 9))
             return ipaddress.ip_address(probe.getsockname()[0]) == address
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 
@@ -192,7 +190,7 @@ def _port(port: str, protocol: str) -> int:
         raise DialError(f"dial {protocol}: address {port}: invalid port")
     try:
         return SERVICE_PORTS.get(port.lower()) or socket.getservbyname(port, protocol)
-    except (OSError, UnicodeError, ValueError):
+    except OSError, UnicodeError, ValueError:
         raise DialError(f"dial {protocol}: address {protocol}/{port}: unknown port") from None
 
 

@@ -4,8 +4,6 @@ Exit codes have the same meaning as for scripts. ``args`` run without a shell; `
 is a buffer that keeps only the last bytes written to it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import struct

@@ -6,8 +6,6 @@ and ``key.pem`` come from the directory ``DOCKER_CERT_PATH``, or else ``~/.docke
 that keeps only the last bytes and counts all of them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from pathlib import Path

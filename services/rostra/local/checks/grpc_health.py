@@ -1,7 +1,5 @@
 """gRPC check: passing if the health protocol reports SERVING (https://grpc.io/docs/guides/health-checking/)."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """HTTP/2 ping check: passing if the server responds to a PING frame (RFC 9113, sections 3.4, 4.1 and 6.7)."""
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from typing import Final

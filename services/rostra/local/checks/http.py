@@ -5,8 +5,6 @@ Everybody who may read the service can see the output, so it omits any credentia
 because a server logs errors if its client hangs up early.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from base64 import b64encode

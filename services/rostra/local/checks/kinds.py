@@ -1,7 +1,5 @@
 """Selects the class that runs a check."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Final
 

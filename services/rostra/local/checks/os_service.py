@@ -1,7 +1,5 @@
 """OS service check: passing if systemd reports the service as active (systemctl(1), ``is-active``)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from rostra.common.model.catalog import CheckDefinition

@@ -1,7 +1,5 @@
 """Result of a check run, and the interface of the classes that run checks."""
 
-from __future__ import annotations
-
 from typing import Final, Protocol
 
 from msgspec import Struct

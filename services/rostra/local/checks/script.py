@@ -3,8 +3,6 @@
 Only the exit code counts. ``command`` kills the processes that the script leaves behind.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

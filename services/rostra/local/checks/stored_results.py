@@ -4,8 +4,6 @@ The statuses are stored when the process stops, so a run costs no write. Only a 
 one keeps its first expiry, however often the agent restarts. After a reboot all are invalid, because the services have stopped too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """TCP check: passing if a connection to any address of the host succeeds."""
 
-from __future__ import annotations
-
 import asyncio
 
 from rostra.common.model.catalog import CheckDefinition

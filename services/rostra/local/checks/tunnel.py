@@ -5,8 +5,6 @@ the system's. Therefore the check opens the connection as all other checks do, a
 single connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

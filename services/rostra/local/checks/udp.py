@@ -1,8 +1,6 @@
 """UDP check: critical if the host reports the port as unreachable. Any response is passing, and so is no response, because many services do
 not respond to an unknown datagram."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, Final
 

@@ -5,8 +5,6 @@ catalog is the only persistent state. A result is written at most once, so two r
 *early run* is a run of a check before its regular time.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from typing import Final

@@ -8,8 +8,6 @@ A *virtual node* is a node without an agent that holds the services which applic
 check before its regular time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

@@ -4,8 +4,6 @@ The checks are run by this agent, their *runner*. Each write is a transaction wi
 never brings back a deleted check, or undoes a change that it has not seen.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -3,8 +3,6 @@
 The definitions come from the catalog and are not trusted: anyone who may write an external node can have written them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from ipaddress import IPv6Address, ip_address, ip_network
 from typing import Final

@@ -4,8 +4,6 @@ The agents that run such checks are *runners*. The healthy runners of a group di
 *share*.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from rostra.common.model.catalog import SERF_HEALTH, HealthStatus, Node, ServiceInstance

@@ -8,8 +8,6 @@ The other container may be on any machine. The catalog's list of services has al
 ``BY_NAME`` marks an instance that also joins the Traefik service named after its ``SERVICE_NAME``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -6,8 +6,6 @@ the ports. ``Surroundings`` has the facts that take further requests to the engi
 and the network that the label ``traefik.docker.network`` names, with its driver.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from ipaddress import ip_address
 from typing import Final

@@ -6,8 +6,6 @@ requests to it. A setting for port 0 applies to all ports. The result is a ``Gro
 of any problems.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

@@ -5,8 +5,6 @@ An image can set them, so they are untrusted. An invalid setting raises ``BadReq
 container; a setting with port 0 applies to all ports.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping
 from typing import Final

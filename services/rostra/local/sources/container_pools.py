@@ -8,8 +8,6 @@ which only its own Compose project shares. It also joins these further services,
   is a ``TraefikIndex``: an index of the Traefik settings of some containers. A ``Group`` holds the instances of one container.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 

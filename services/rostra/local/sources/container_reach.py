@@ -5,8 +5,6 @@ It probes their ports while the engine does not respond. It also detects an agen
 the machine's. A ``Group`` holds the instances of one container.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

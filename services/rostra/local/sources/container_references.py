@@ -4,8 +4,6 @@ A reference names an *item*, a Traefik service or middleware, written like ``htt
 registered container defines the item. Otherwise it stays as it is, because Traefik may run its Docker provider too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 
 from msgspec.structs import replace

@@ -3,8 +3,6 @@
 Docker and Podman write ``null`` for many empty lists and tables.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Final
 

@@ -9,8 +9,6 @@ each such port that it serves. To *link* a router is to set its ``service``. A s
 provider would generate it. A container's name is *chosen* if it comes from ``SERVICE_NAME``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping
 from typing import Final

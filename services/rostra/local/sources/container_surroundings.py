@@ -1,8 +1,6 @@
 """Queries the container engine for the objects that a container's inspection only refers to: its image, its network, and the container
 whose network it shares."""
 
-from __future__ import annotations
-
 from typing import Final, TypeVar
 from urllib.parse import quote
 

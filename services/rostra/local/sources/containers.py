@@ -9,8 +9,6 @@ not respond. ``Surroundings`` are the facts about a container that take further 
 network it shares. ``Clashes`` reads from the catalog which items the cluster's containers define.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re
@@ -270,7 +268,7 @@ class _Connection:
     def _on_event(self, line: bytes) -> None:
         try:
             event = msgspec.json.decode(line, type=Event)
-        except (ValueError, msgspec.DecodeError, RecursionError):  # huge labels make a line too long; the ID comes before them
+        except ValueError, msgspec.DecodeError, RecursionError:  # huge labels make a line too long; the ID comes before them
             if found := _FIELD_ID.search(line):
                 self._schedule_inspection(found[1].decode()).set()
             return

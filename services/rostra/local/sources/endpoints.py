@@ -5,8 +5,6 @@ The types have only the fields that matter here, so nothing else of an object is
 (https://kubernetes.io/docs/reference/kubernetes-api/service-resources/).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final

@@ -6,8 +6,6 @@ is *overdue*, and its passing instances turn to warning. After the agent's start
 applied; meanwhile, the stored state of its former services is kept.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

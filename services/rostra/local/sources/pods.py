@@ -3,8 +3,6 @@
 The API cannot select endpoints by machine. So every agent receives all of them, but keeps only those of its own machine.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

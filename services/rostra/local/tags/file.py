@@ -4,8 +4,6 @@
 The file is written without fsync. If a power cut corrupts it, the tags of the registrations win.
 """
 
-from __future__ import annotations
-
 import logging
 from functools import partial
 from pathlib import Path

@@ -4,8 +4,6 @@ The catalog's tags win only after it has received the registered tags from this 
 client's override.
 """
 
-from __future__ import annotations
-
 import zlib
 from typing import Final
 

@@ -5,8 +5,6 @@ The catalog keeps such a service, and nothing is sent while it does not change. 
 has left, or the service has changed. By then the service is lost.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

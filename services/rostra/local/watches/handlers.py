@@ -1,7 +1,5 @@
 """Runs the handler of a configured watch: passes the watched data, a JSON document, to a command or an HTTP endpoint."""
 
-from __future__ import annotations
-
 import os
 from typing import Final, NamedTuple
 

@@ -5,8 +5,6 @@ A watch is a client like any other: its token decides what it sees. Its connecti
 input.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -4,8 +4,6 @@ The catalog decides: a process adopts its mode, whether or not the process has a
 access control, which never uses a catalog without it.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from typing import Protocol

@@ -8,8 +8,6 @@ Data is read from *topics*, the watchable parts of the catalog. A *visible set* 
 topic that the token reads, so tokens with the same visible set share the same copies and responses.
 """
 
-from __future__ import annotations
-
 import asyncio
 import enum
 import time
@@ -302,7 +300,7 @@ class Callers:
         await self.permissions(secret)
         try:
             await self._tokens.look_up(secret, is_fresh=True, timeout_s=LOOKUP_TIMEOUT_S, waits_for_server=is_strict)
-        except (Unavailable, Timeout):
+        except Unavailable, Timeout:
             if is_strict:
                 raise TokenUnchecked from None
 
@@ -335,7 +333,7 @@ class Callers:
                 )
             except BadRequest:  # a server that does not know how to watch tokens
                 raise PermissionDenied(TOO_OLD) from None
-            except (Unavailable, Timeout):
+            except Unavailable, Timeout:
                 if not self.is_on:
                     continue
                 if self.refusal:

@@ -1,7 +1,5 @@
 """Restricts catalog reads to what one ACL token may see. It is for roles that use a token of the agent, not that of a request."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 

@@ -3,8 +3,6 @@
 The port checks this before it reads the request of a call. Both classes implement ``intake_turns.ExemptionCheck``.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Final

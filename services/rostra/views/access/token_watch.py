@@ -9,8 +9,6 @@ an earlier stream are being requested again (``renewing``), token requests must 
 The server *lags* while it has not reached the log index that this process has already seen (``history.unconfirmed_index`` is then not 0).
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections import OrderedDict

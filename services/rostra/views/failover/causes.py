@@ -1,7 +1,5 @@
 """Remembers why each catalog could not serve this process, so that the error of a request names the real cause. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from rostra.errors import NoLeader, NoPath, NotConnected, NotServed, RostraError, Unavailable

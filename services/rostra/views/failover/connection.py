@@ -4,8 +4,6 @@ The hub receives this process's catalog data from one server, over a Watch strea
 server.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable

@@ -12,8 +12,6 @@ Without a suspicion, the hub moves only to *rebalance*: to spread the hubs over 
 The driver reports events and calls ``step``. Then it keeps a stream to ``server`` and to each of ``attempts``, and closes all others.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 import random

@@ -5,8 +5,6 @@ judges each by its first *report*: the heartbeat in which a server says how fres
 rules. A process on a server has a *home*: that server's own catalog, which it prefers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -1,8 +1,6 @@
 """Tracks whether a role that runs as a separate process on a server uses that server's own catalog (its *home*), or has fallen back to
 another server."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from rostra.views.failover.connection import Connection

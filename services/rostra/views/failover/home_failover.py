@@ -10,8 +10,6 @@ overdue), behind (its reports show a fault) or late (a request has waited too lo
 only possible move is the return home.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Mapping, Sequence

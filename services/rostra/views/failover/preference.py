@@ -5,8 +5,6 @@ chosen hubs prefer the leader, where reads and writes take one hop less. The oth
 gets its share of the hubs, and no other hub moves.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """The catalogs (*upstreams*) from which a process may receive its copy of the catalog data. The process's hub chooses one of them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """Builds the messages of ``WatchServiceInstances``, and the response of ``ListServiceInstances``, from this process's copy of a service."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Sequence
 from typing import Protocol
 

@@ -6,8 +6,6 @@ these fragments, and equal requests share one list until the view changes.
 In *report mode*, access control logs missing permissions instead of enforcing them. A *visible set* is a name for what a token may read.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from bisect import bisect_right

@@ -6,8 +6,6 @@ release) until each name that it has served has a cached response of its own. Th
 token may read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from itertools import islice

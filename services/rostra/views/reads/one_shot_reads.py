@@ -4,8 +4,6 @@ Most get their response within milliseconds, so they wait without a task or a ti
 not fresh enough, continues in a task, which applies the timeouts and can fall back to a cached response.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any, Final

@@ -10,8 +10,6 @@ If the list lacks the name, the result is an empty view with the index of the li
 may see; the list is read with the same one.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -6,8 +6,6 @@ readers' ``changed`` functions are called in time slices, so that thousands of t
 of the loop cause one check. A ``Reading`` holds the current views of a reader's topics.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import OrderedDict, deque

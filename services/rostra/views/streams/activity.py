@@ -4,8 +4,6 @@ The hub keeps this process's copies of catalog data. An idle hub still receives 
 its server, and replaces a lost server more slowly. The first request makes it active again immediately.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar

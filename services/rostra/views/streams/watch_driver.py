@@ -13,8 +13,6 @@ awaits are atomic, so a reader never sees a part of an event.
   while it has not reached the log index that this process has already seen (``history.unconfirmed_index`` is then not 0).
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import logging

@@ -4,8 +4,6 @@ The stream is opened at the first write. It goes to the server from which the hu
 stays open until the hub leaves that server. The module ``writes`` decides which writes are sent again, and what the result of a write is.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

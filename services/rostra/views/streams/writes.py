@@ -4,8 +4,6 @@ After a broken stream, writes are sent again in order with the same request ID, 
 write (docs/architecture.md, "A write"). This module does no I/O: the driver takes batches, passes in results, and watches the deadlines.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 from collections.abc import Sequence

@@ -6,8 +6,6 @@ valid until the next stream opens, and so throughout an outage. The request for 
 notice is a ``KeptNotice``. A *history* is the name of the log that a response comes from.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections import OrderedDict
 from collections.abc import Iterable

@@ -8,8 +8,6 @@ The views of keys and sessions have one limit in bytes, and all others have anot
 discovery data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ Subscriptions for service discovery go first, then one-shot reads (reads of one 
 subscriptions of keys and sessions.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from collections.abc import Callable
 from typing import Final

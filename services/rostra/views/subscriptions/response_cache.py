@@ -4,8 +4,6 @@ Each entry is a view (a copy of one service or node) from a one-shot read or fro
 read or subscription resumes from it, and it is served while no server responds, unless it is known to have changed (``confirmations``).
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Iterator
 from typing import Final

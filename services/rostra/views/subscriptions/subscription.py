@@ -8,8 +8,6 @@ one-shot read or a released subscription, the view remains as a *cached response
 A *visible set* is a name for what an ACL token may read. *Sequence numbers* order the events on the hub's streams.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -17,8 +17,6 @@ one. But it may lack a new name or token, so after an empty response or a refusa
 A topic's *visible set* names what its readers may see. Any ACL token with that visible set can be used to request it.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Container, Iterator
 from typing import Final

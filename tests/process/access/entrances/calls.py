@@ -1,7 +1,5 @@
 """One request at one listener for one caller, over HTTP or gRPC."""
 
-from __future__ import annotations
-
 import enum
 import http.client
 import re

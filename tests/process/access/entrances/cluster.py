@@ -1,7 +1,5 @@
 """A cluster with default deny, encrypted gossip, all listeners open, and the records."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What a caller without permissions gets. These lists are independent of the product's tables. What is in none of them must be refused."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

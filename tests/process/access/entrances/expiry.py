@@ -1,7 +1,5 @@
 """Streams and blocking queries that are open while their permissions end. Each must end, and show nothing that is written later."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Iterator, Sequence

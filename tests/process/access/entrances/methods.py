@@ -1,7 +1,5 @@
 """Requests for the gRPC methods: those of the catalog's own test, and the rest."""
 
-from __future__ import annotations
-
 import importlib
 import pkgutil
 from collections.abc import Iterator, Mapping

@@ -1,8 +1,6 @@
 """The records that the requests aim at. They have the names of the two tests whose requests are shared, and words that occur nowhere else.
 The narrow token may use only what is called ``mine``."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """Requests for the routes of the gateway: those that are compared with Consul, and more."""
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Sends all requests, and finds the responses that a caller without permissions must not get."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Whatever is not public is refused or filtered at every listener, and changes nothing."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The same requests from a second datacenter, at an agent without the ``acl`` block, and at agents whose servers are away."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Applications that register themselves as ``shop``, and the servers that run them."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Requests to a service while its processes are replaced: by DNS, with responses kept as long as resolvers keep them, and by ``choose``."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections import Counter, deque

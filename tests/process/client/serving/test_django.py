@@ -1,7 +1,5 @@
 """A Django project is registered, and works as it does without that. It has no lifespan, and refuses queries within an event loop."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Event loops in greenlets, beside an application that knows nothing of them."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

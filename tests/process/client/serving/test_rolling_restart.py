@@ -1,7 +1,5 @@
 """A FastAPI application is replaced under load, and no request fails that finds it by DNS or with the client."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

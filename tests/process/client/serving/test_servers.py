@@ -1,7 +1,5 @@
 """An application that registers itself, from its start without an agent to its end, under each kind of server."""
 
-from __future__ import annotations
-
 import signal
 import socket
 from pathlib import Path

@@ -4,8 +4,6 @@ Modules that are imported later get a copy of ``time`` with the machine's wall c
 because its C core compares deadlines with it. So does ``logging``, which lets the logs of all machines be read side by side.
 """
 
-from __future__ import annotations
-
 import functools
 import mmap
 import os

@@ -1,7 +1,5 @@
 """ACL records and logins."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Invitations, admitted nodes, secrets and links. They need a secure cluster."""
 
-from __future__ import annotations
-
 import base64
 from typing import Any, Final
 

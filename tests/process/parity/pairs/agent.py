@@ -1,7 +1,5 @@
 """The agent's own services and checks, and events."""
 
-from __future__ import annotations
-
 import uuid
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Nodes, services, checks and coordinates."""
 
-from __future__ import annotations
-
 import base64
 from typing import Any, Final
 

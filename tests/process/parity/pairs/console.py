@@ -1,7 +1,5 @@
 """The lists of the console. Their JSON has the names of the gRPC fields."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

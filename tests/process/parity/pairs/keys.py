@@ -1,7 +1,5 @@
 """Keys, their history, and transactions."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from ..json_form import date, to_json, word

@@ -1,7 +1,5 @@
 """Servers, members and the agent itself."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from ..json_form import to_json, word

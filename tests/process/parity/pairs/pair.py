@@ -1,7 +1,5 @@
 """The description of a method and its HTTP counterpart, and the options that all methods share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Prepared queries."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from ..json_form import to_json

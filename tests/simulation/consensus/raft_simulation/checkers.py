@@ -1,7 +1,5 @@
 """What must hold after every step (thesis figure 3.2), and that nothing acknowledged is lost or done twice."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from typing import TYPE_CHECKING
 

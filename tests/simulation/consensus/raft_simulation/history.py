@@ -5,8 +5,6 @@ linearizable if the order of positions is one that respects real time: an operat
 not be placed before it. (Positions order all operations; a write and a read at the same position are in that order.)
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

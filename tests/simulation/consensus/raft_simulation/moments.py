@@ -1,8 +1,6 @@
 """Faults at the worst moment. Some promises matter in one instant only, and faults that come at any time almost never meet it: these
 are drawn when it is there. A correct core must not mind them either."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Cores with one promise broken each, and the world in which that shows soonest. The net must catch every one."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, replace
 from typing import Any

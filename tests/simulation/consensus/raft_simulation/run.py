@@ -2,8 +2,6 @@
 are cores. A failing seed is printed with its step and the command that replays it by itself; the others go on, and the exit code is 1.
 Now and then it says how far it is, and how to go on from there after an interruption."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 import time

@@ -1,7 +1,5 @@
 """The checker of histories is itself checked on histories that are known to be good and bad."""
 
-from __future__ import annotations
-
 import pytest
 
 from .history import Operation, find_violation

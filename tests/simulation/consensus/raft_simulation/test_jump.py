@@ -1,7 +1,5 @@
 """Real catalogs on simulated Raft: the leader crashes during each jump of a restore, and no index falls or differs between servers."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """The net is only as good as what it catches: each mutant breaks one promise, and must be found."""
 
-from __future__ import annotations
-
 import pytest
 
 from .history import find_violation
@@ -17,7 +15,7 @@ def is_caught(mutant: Mutant, seed: int) -> bool:
     world = mutant.world(seed)
     try:
         world.run(EVENTS)
-    except (AssertionError, IndexError, KeyError):
+    except AssertionError, IndexError, KeyError:
         return True
     return find_violation(world.history) is not None
 

@@ -1,7 +1,5 @@
 """The simulation with leaders that keep back what no commit needs, as those of real servers do."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

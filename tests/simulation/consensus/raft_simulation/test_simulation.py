@@ -2,8 +2,6 @@
 snapshots. After every step: election safety, leader append-only, log matching, leader completeness, state machine safety,
 membership; every acknowledged write is on the disks of a quorum; and the history of reads and writes is linearizable."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

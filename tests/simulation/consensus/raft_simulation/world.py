@@ -4,8 +4,6 @@ Everything happens in one queue of (time, what); randomness comes from one seed.
 themselves back into the queue. A server's core is the real one, or a mutant that the net must catch.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import Counter, deque
 from collections.abc import Callable

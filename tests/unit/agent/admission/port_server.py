@@ -1,7 +1,5 @@
 """An admission port that records its requests."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

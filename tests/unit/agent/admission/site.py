@@ -1,8 +1,6 @@
 """A server's catalog, ``AdmissionHandler`` and admission port, and nodes that enter and report there. Only consensus and gossip are
 fakes."""
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from collections.abc import AsyncIterator, Sequence

@@ -1,7 +1,5 @@
 """The authority of a cluster that began with a wrong clock."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import pytest

@@ -1,7 +1,5 @@
 """What ``-init-from BACKUP`` leaves in the data directory before the roles start."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

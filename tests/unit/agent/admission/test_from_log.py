@@ -1,7 +1,5 @@
 """What a server takes from the log on etcd before it starts. The etcd is in memory, and the engine is real."""
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from random import Random

@@ -1,7 +1,5 @@
 """Which server a joining node asks, and when it gives up."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

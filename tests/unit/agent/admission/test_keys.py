@@ -1,7 +1,5 @@
 """Certificates of admitted nodes, and their bridges."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -1,7 +1,5 @@
 """A running client that has lost all its servers searches for the restored ones."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A node's side of admission, in one process with the port and the catalog of a server."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

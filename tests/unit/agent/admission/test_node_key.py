@@ -1,7 +1,5 @@
 """The processes of a server that share a key: their settings, and their reports to a real catalog."""
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import uuid

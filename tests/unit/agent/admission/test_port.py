@@ -1,7 +1,5 @@
 """The admission port and its client, over real TLS, with a catalog that permits every renewal."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A start with one corrupt file of admission. tests/process/admission/test_data_directory.py has the real agents."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import shutil

@@ -1,7 +1,5 @@
 """Only the holder of a node's private key can repeat its admission. Every server and backup has its token and its public key."""
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from functools import partial

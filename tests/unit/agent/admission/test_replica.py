@@ -1,7 +1,5 @@
 """What a replica gets at the admission port, and where it searches for one."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -1,7 +1,5 @@
 """When nodes report, in virtual time."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

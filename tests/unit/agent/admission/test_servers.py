@@ -1,7 +1,5 @@
 """The admission ports that a node finds without gossip."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from rostra.agent.admission.servers import admission_addresses

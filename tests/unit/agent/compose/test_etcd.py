@@ -1,7 +1,5 @@
 """What a node does with its former Raft log, and with the files for etcd, before its log is on etcd."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

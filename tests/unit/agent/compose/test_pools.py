@@ -1,7 +1,5 @@
 """From settings to gossip pools: profiles, keys of ``gossip_lan`` and ``gossip_wan``, tags, who is let in."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A data directory that Consul 1.8.7 wrote is taken over and given back."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

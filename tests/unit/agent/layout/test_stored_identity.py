@@ -1,7 +1,5 @@
 """What a process believes of the facts that it has stored."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """A listener of a cluster with admission, with real connections and a real catalog."""
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from collections.abc import AsyncIterator, Awaitable, Callable

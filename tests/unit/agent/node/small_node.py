@@ -1,7 +1,5 @@
 """A gossip process and the links of other processes, in one event loop."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager

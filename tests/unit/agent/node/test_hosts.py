@@ -1,7 +1,5 @@
 """The tags with the hosts of a split server."""
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from contextlib import asynccontextmanager

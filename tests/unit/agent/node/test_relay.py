@@ -1,7 +1,5 @@
 """Orders on their way through the process with gossip, if a process hangs, stops or sends nonsense."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Which processes a node lists, and when it reports to the servers that it lacks a role."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.agent.node.roster import MAX_PROCESSES, MAX_SILENT_TICKS, REDUNDANT_ENTRY_TICKS, UNCHECKED_AFTER_TICKS, Roster

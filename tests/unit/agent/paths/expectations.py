@@ -1,7 +1,5 @@
 """Requests and assertions that apply to every read path."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager
 

@@ -1,7 +1,5 @@
 """A random catalog, and what each read of it must give. It shares no selecting code with the product."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass
 from urllib.parse import quote, urlencode

@@ -1,7 +1,5 @@
 """Reads by HTTP and gRPC, as the rows of the model and an index."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode
 

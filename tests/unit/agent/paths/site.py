@@ -1,7 +1,5 @@
 """A server and its agents, composed as the product does it, on a fake log. Only this module knows how a path shows from outside."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -1,7 +1,5 @@
 """A small read that is answered straight from its bytes has the same response as one that takes all steps."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import re

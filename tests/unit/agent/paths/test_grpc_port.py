@@ -1,7 +1,5 @@
 """Service watches, and stale or blocking service reads, which the gRPC port serves from views: compared with the model."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """DNS lookups of nodes and addresses match the model, whether a one-shot read, the node list or a subscription answers them."""
 
-from __future__ import annotations
-
 import asyncio
 from base64 import urlsafe_b64encode
 

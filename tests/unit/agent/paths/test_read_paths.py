@@ -1,7 +1,5 @@
 """Every path by which records are read gives what a plain model gives: content, order, index, freshness, permissions and conditions."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from base64 import urlsafe_b64encode

@@ -1,7 +1,5 @@
 """Authorities and certificates for tests, as files in a directory."""
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """``rostra tls``: names of files, messages and exit codes are Consul's; what is made is good to openssl and to us."""
 
-from __future__ import annotations
-
 import shutil
 import stat
 import subprocess

@@ -1,7 +1,5 @@
 """Listeners and channels with certificates, on real sockets: who is let in, under which names, and what a reload changes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """Certificates that end soon are reported while the process runs: in the log, as metrics and in a gossip tag."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncIterator
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Contexts for HTTPS and DNS over TLS: they follow a reload, and a gateway serves the same behind them as without."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket
@@ -75,12 +73,12 @@ async def is_served(port: int, context: ssl.SSLContext, name: str = "localhost")
     """Whether what is said on a connection of its own comes back. With TLS 1.3 a client learns after the handshake that it is refused."""
     try:
         reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context, server_hostname=name)
-    except (ssl.SSLError, ConnectionError):
+    except ssl.SSLError, ConnectionError:
         return False
     try:
         writer.write(b"hello")
         return await reader.read(100) == b"hello"
-    except (ssl.SSLError, ConnectionError):
+    except ssl.SSLError, ConnectionError:
         return False
     finally:
         writer.transport.abort()

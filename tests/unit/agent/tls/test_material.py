@@ -1,7 +1,5 @@
 """Files are checked when they are read: each problem names key and file."""
 
-from __future__ import annotations
-
 import logging
 import shutil
 import ssl

@@ -1,7 +1,5 @@
 """What the certificate of a caller proves, read from real connections."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """How a process learns of other datacenters: from its Watch stream, or by polling a server that sends no lists."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Keyring requests and force-leave, judged by a real catalog."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Where a client searches for servers: what gossip says of them, over its restarts."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Sequence

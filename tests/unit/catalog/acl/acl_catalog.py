@@ -1,7 +1,5 @@
 """Starts a catalog with ACLs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rostra.catalog.admission.admissions import AdmissionSettings

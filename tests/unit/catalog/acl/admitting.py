@@ -1,7 +1,5 @@
 """A catalog that issues invitations and admits nodes."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import AsyncIterator
 

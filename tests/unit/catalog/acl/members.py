@@ -1,7 +1,5 @@
 """A secure cluster whose nodes join by admission and gossip."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """AclService: what clients write and read, and what the leader does by itself."""
 
-from __future__ import annotations
-
 import time
 import uuid
 from collections.abc import AsyncIterator

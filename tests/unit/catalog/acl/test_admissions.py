@@ -1,7 +1,5 @@
 """Which machines the catalog admits."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import uuid

@@ -1,7 +1,5 @@
 """Copies of the primary datacenter's access control: the comparison, and how the state machine stores them."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator

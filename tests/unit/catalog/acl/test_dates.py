@@ -1,7 +1,5 @@
 """Tokens and invitations end at their date, whatever the time of the log is."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 import uuid

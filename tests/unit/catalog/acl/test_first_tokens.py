@@ -1,7 +1,5 @@
 """The first tokens of a cluster that admits its nodes."""
 
-from __future__ import annotations
-
 import uuid
 from pathlib import Path
 

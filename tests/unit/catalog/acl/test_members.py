@@ -1,7 +1,5 @@
 """What the leader of a cluster that admits its nodes believes, and how a member ends."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 import uuid

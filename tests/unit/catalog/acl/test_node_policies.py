@@ -1,7 +1,5 @@
 """Which policies a node gets from its invitation, and by a grant."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """A secondary datacenter knows how old its copies of tokens are, and says so when they are stale."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

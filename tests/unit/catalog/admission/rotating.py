@@ -1,7 +1,5 @@
 """A catalog that rotates the cluster's secrets."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import AsyncIterator
 

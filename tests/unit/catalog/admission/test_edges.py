@@ -1,7 +1,5 @@
 """Which replicas are admitted, what their records change, and when these expire."""
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 

@@ -1,7 +1,5 @@
 """Who can get a new secret, the replacement of the management token, and the export."""
 
-from __future__ import annotations
-
 import uuid
 
 import pytest

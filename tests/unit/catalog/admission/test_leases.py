@@ -1,7 +1,5 @@
 """The records of servers that are members only while they have a lease."""
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 

@@ -1,7 +1,5 @@
 """The provider's invitations and records for links."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 import time

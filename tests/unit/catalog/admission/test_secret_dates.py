@@ -1,7 +1,5 @@
 """The dates at which the secrets came into use."""
 
-from __future__ import annotations
-
 from msgspec.structs import astuple, replace
 
 from rostra.catalog.store.access_tables import SINGLETON_KEY

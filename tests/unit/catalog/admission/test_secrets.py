@@ -1,7 +1,5 @@
 """Reports of members, and the steps of a change at the leader. The test plays the nodes."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 from prometheus_client import REGISTRY

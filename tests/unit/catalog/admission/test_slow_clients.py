@@ -1,7 +1,5 @@
 """How long a change of secrets waits for a client."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.catalog.admission.slow_clients import SlowClients

@@ -1,7 +1,5 @@
 """A leading catalog in virtual time, and the requests of an application."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """The leader's timers for TTL checks and empty nodes."""
 
-from __future__ import annotations
-
 import asyncio
 from unittest.mock import patch
 

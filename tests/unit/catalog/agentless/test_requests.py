@@ -1,7 +1,5 @@
 """Registrations, lists and sessions on virtual nodes: validation, limits and permissions."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The audit log: its lines, which writes it has, and its file."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -216,7 +214,7 @@ async def test_a_write_that_is_denied_early_is_recorded_once(world: World, write
 def ends_with(path: Path, text: bytes) -> bool:
     try:
         return path.read_bytes().endswith(text)
-    except (FileNotFoundError, IsADirectoryError):  # the writer's thread may rotate the file at any moment
+    except FileNotFoundError, IsADirectoryError:  # the writer's thread may rotate the file at any moment
         return False
 
 

@@ -1,7 +1,5 @@
 """A catalog without access control, beside other servers that have it or not."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """Every method of the catalog's services, from the contracts: a new method without a request here fails."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any

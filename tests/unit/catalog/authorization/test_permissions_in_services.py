@@ -1,7 +1,5 @@
 """What a token with some permissions gets from the catalog's services. ``test_command_permissions`` has the permissions of each command."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A caller without permission neither makes the log grow, nor learns which records exist."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A catalog with one record of each type, in which no field has its default. A new field gets a value without a change here."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterator, Mapping
 from itertools import count

@@ -1,7 +1,5 @@
 """Takes locks to read their fencing tokens."""
 
-from __future__ import annotations
-
 from rostra.catalog.core.snapshot import empty_state
 
 from ..helpers import ID_1, Book, op, registration, session

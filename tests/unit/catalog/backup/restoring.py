@@ -1,7 +1,5 @@
 """Creates backup files, and restores them."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from rostra.catalog.backup.backup import Backup, PartMaker, compress_frames

@@ -1,7 +1,5 @@
 """A server that takes scheduled backups on a fake clock."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The state of a secure cluster, with revoked and removed records."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A cluster that was restored from another continues it, and its backups say so."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.backup.archive import CONSUL, read_meta

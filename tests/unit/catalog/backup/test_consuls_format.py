@@ -1,7 +1,5 @@
 """Consul's format carries all that the catalog stores, and a file from Consul keeps its indexes and lock delays."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """What a server concludes from the destination of its backups: a lost cluster, and files that are gone."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

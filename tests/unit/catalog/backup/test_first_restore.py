@@ -1,7 +1,5 @@
 """A catalog with the backup of ``-init-from`` serves nothing until it has restored it."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

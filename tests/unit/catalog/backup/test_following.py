@@ -1,7 +1,5 @@
 """Backups follow the members, the secrets and the backup key. The catalog, the schedule and the status are the real ones."""
 
-from __future__ import annotations
-
 import os
 import time
 import uuid

@@ -1,7 +1,5 @@
 """A restore raises the indexes of a running cluster above those of the cluster that saved the file."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

@@ -1,7 +1,5 @@
 """Batches of keys give the same state as single frames, and never end the way back to version 0.4 by themselves."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from random import Random
 

@@ -1,7 +1,5 @@
 """After a restore from another cluster, new holders get lock indexes above all that the lost log gave out."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

@@ -1,7 +1,5 @@
 """A backup that does not fit into the memory is refused with the figures, whichever limit is the lowest."""
 
-from __future__ import annotations
-
 import resource
 from pathlib import Path
 

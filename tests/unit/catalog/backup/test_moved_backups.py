@@ -1,7 +1,5 @@
 """A job moves the scheduled backups out of their directory."""
 
-from __future__ import annotations
-
 import os
 import shutil
 

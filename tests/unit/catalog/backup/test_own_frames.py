@@ -1,7 +1,5 @@
 """The fast paths for files in rostra's own format validate every record, and convert each one only once."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable
 
 import pytest

@@ -1,7 +1,5 @@
 """A restore: the catalog becomes what the backup holds at one index, on every catalog alike, and no index goes back."""
 
-from __future__ import annotations
-
 import secrets
 import zlib
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """In a cluster that admits its nodes, a restore brings back data, and no trust that has ended."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

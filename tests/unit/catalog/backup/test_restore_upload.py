@@ -1,7 +1,5 @@
 """An uploaded file is checked as a whole before its first part is proposed, and the result names what did not come back."""
 
-from __future__ import annotations
-
 import logging
 import os
 import tempfile

@@ -1,7 +1,5 @@
 """A restore keeps the current instances of virtual nodes."""
 
-from __future__ import annotations
-
 from random import Random
 from types import SimpleNamespace
 

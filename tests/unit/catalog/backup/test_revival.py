@@ -1,7 +1,5 @@
 """The caller of a restore names the policies and rules that return."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.model.access import AccessKind, AuthMethod, BindingRule, SetAccess

@@ -1,7 +1,5 @@
 """Scheduled backups into a directory."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

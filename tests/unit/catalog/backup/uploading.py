@@ -1,7 +1,5 @@
 """Restores a backup from an upload."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Reads the catalog state that the leader has reconciled."""
 
-from __future__ import annotations
-
 from rostra.common.model.catalog import HealthStatus
 from rostra.common.model.members import Member
 

@@ -1,7 +1,5 @@
 """Servers as gossip and Raft report them."""
 
-from __future__ import annotations
-
 from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.role_clients.consensus import RaftMember

@@ -1,7 +1,5 @@
 """When a node that gossip does not know counts as failed, on a clock of the test's own."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """What autopilot decides, from what gossip shows and what Raft knows."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 import pytest

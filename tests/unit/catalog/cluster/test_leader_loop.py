@@ -1,7 +1,5 @@
 """The leader's duties, against a fake gossip."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

@@ -1,7 +1,5 @@
 """Nodes and servers that gossip does not know, and a gossip that does not answer. Time runs fifty times as fast."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

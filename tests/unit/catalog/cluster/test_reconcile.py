@@ -1,7 +1,5 @@
 """The decision: member list and catalog compared."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec.structs import replace

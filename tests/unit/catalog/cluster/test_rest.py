@@ -1,7 +1,5 @@
 """A server at rest does the same work, however large its catalog and its pool are."""
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Autopilot calls a server healthy only if gossip and Raft both vouch for it."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """A catalog state with service instances and checks."""
 
-from __future__ import annotations
-
 import asyncio
 
 from rostra.catalog.console.row_cache import HealthRows

@@ -1,7 +1,5 @@
 """What status, explain and the console receive about virtual nodes."""
 
-from __future__ import annotations
-
 import random
 from unittest.mock import AsyncMock, Mock, patch
 

@@ -1,7 +1,5 @@
 """Changes say by whom."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What counts as a problem, and which is the worst."""
 
-from __future__ import annotations
-
 import asyncio
 
 from rostra.catalog.console.messages import problem_to_proto

@@ -1,7 +1,5 @@
 """The health of services and nodes, calculated from a state, and kept while it does not change."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """ConsoleService: what it counts, shows and waits for, and what a token sees of it. The rows themselves are in ``test_console_rows``."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

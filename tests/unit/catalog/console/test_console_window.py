@@ -1,7 +1,5 @@
 """Which rows of a list are returned, and in which order."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

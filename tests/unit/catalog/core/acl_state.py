@@ -1,7 +1,5 @@
 """A catalog state with ACL records."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.model.access import BeginAccess, Link, Policy, Role, SetAccess, Token

@@ -1,7 +1,5 @@
 """Hypothesis strategies for commands and topics."""
 
-from __future__ import annotations
-
 from hypothesis import strategies as st
 
 from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration

@@ -1,7 +1,5 @@
 """The records of access control in the state machine."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.catalog.acl.lists import Filters, list_page

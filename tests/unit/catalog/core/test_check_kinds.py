@@ -1,7 +1,5 @@
 """The list of the kinds of checks agrees with the definition and with the contract."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.catalog.core.registrations import check_type

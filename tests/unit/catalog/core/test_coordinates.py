@@ -1,7 +1,5 @@
 """Where nodes are that have no agent: kept with the node, in snapshots and backups, and shown by no topic."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

@@ -1,7 +1,5 @@
 """What goes with what, and that removing what is not there is no error."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.model.topics import ANY_CHECKS, NODES, SERVICES, SERVICES_WITH_INSTANCES, Topic, TopicKind

@@ -3,8 +3,6 @@
 One catalog applies everything, another one goes through snapshots on the way. Both must end equal.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

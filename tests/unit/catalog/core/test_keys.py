@@ -1,7 +1,5 @@
 """What the verbs do with keys, with the texts of Consul 1.8.7 (docs/design/keys.md)."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.catalog.serving.key_reads import get_keys

@@ -1,7 +1,5 @@
 """The levels of commands and of their fields (docs/design/versions.md)."""
 
-from __future__ import annotations
-
 import typing
 
 import pytest

@@ -1,7 +1,5 @@
 """A session that owns its node: both begin together, and end together."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

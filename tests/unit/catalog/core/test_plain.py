@@ -1,7 +1,5 @@
 """Addresses with something around them are made plain, and nothing else is touched."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.client import Instance

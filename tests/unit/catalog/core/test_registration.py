@@ -1,7 +1,5 @@
 """Consul's rules for registering, as Consul 1.8.7 shows them when it is tried."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.model.catalog import CheckDefinition, HealthStatus, Weights

@@ -1,7 +1,5 @@
 """Reads and writes while consensus answers, hesitates, breaks, or has no leader."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Backup and restore of keys and sessions: the locks of the backup come back, and those of the present end with their lock delay."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """What is remembered of the outcome of a request."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.catalog.core.results import MAX_TRANSACTION_BYTES, CommandOutcome, Results

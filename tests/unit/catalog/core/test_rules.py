@@ -1,7 +1,5 @@
 """What every listener refuses, in Consul's words where Consul refuses it too."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

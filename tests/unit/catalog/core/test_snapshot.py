@@ -1,7 +1,5 @@
 """Equal states have equal bytes; a snapshot is loaded whole or not at all."""
 
-from __future__ import annotations
-
 import hashlib
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Transactions take effect together or not at all, and report every failure with the text of Consul 1.8.7."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.catalog.core import transactions

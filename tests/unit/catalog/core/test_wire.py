@@ -1,7 +1,5 @@
 """A catalog that applies its own write from memory comes to the same as the others, which read it from the log."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

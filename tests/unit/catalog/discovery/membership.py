@@ -1,7 +1,5 @@
 """Raft membership for the fake consensus."""
 
-from __future__ import annotations
-
 from rostra.errors import NoLeader, NotFound, UnknownOutcome
 from rostra.v1 import consensus_pb2 as pb
 from rostra.v1 import raft_pb2

@@ -1,7 +1,5 @@
 """Registers many instances, and reads them in pages."""
 
-from __future__ import annotations
-
 from google.protobuf import message_factory
 
 from rostra.common.listener.forward import SERVICES

@@ -1,7 +1,5 @@
 """MaintenanceService at the leader. The test is the agent of the node."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """``near`` in the lists of gRPC. tests/unit/agent/paths compares the order with that of HTTP."""
 
-from __future__ import annotations
-
 import grpc
 import pytest
 from grpc import aio

@@ -1,7 +1,5 @@
 """Who the servers are, to operators and to autopilot, between a consensus of three and gossip."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.catalog.cluster import autopilot

@@ -1,7 +1,5 @@
 """The lists of the catalog in pages, and the watch of a service in parts."""
 
-from __future__ import annotations
-
 import asyncio
 
 import grpc

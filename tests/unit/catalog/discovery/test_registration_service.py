@@ -1,7 +1,5 @@
 """RegistrationService: programs without an agent."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

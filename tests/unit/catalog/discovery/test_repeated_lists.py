@@ -1,7 +1,5 @@
 """Lists that are read repeatedly join cached fragments, and equal the lists that are encoded from the store."""
 
-from __future__ import annotations
-
 import random
 import time
 

@@ -1,7 +1,5 @@
 """Writes that reach the log of the same process by a call."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

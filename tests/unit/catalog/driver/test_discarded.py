@@ -1,7 +1,5 @@
 """A state that is replaced or given up is freed over many turns of the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Callable

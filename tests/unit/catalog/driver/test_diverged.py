@@ -1,7 +1,5 @@
 """A catalog whose consensus has entries that the cluster has lost refuses even stale reads."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.model.consensus import Leadership

@@ -1,7 +1,5 @@
 """The catalog at the log: entries, snapshots, breaks, and a log that is another one."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

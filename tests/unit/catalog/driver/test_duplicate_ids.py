@@ -1,7 +1,5 @@
 """Two machines with one name or one node ID: the first keeps the entry while it lives, and neither flaps."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

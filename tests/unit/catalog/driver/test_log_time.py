@@ -1,7 +1,5 @@
 """The date of the log in the catalog, and what the catalog does about time while nothing is written."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A real hub on a real catalog, whose consensus returns with an older copy of the log, or cannot serve it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

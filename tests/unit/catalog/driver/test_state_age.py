@@ -1,7 +1,5 @@
 """The age of a state, from the reports of consensus and the applied index."""
 
-from __future__ import annotations
-
 import math
 import random
 

@@ -1,7 +1,5 @@
 """A server measures its route to each datacenter, even if nothing uses it. In virtual time, with real catalogs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -1,7 +1,5 @@
 """All that a catalog forwards to another datacenter leaves a bad server there within 5 s. In virtual time, with real catalogs and hubs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -1,7 +1,5 @@
 """The datacenters that the WAN pool shows, in which order, and the requests that are forwarded to them."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The router and the views of a link, between real catalogs in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import aclosing, asynccontextmanager
 from types import SimpleNamespace

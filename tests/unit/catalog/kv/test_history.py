@@ -1,7 +1,5 @@
 """The history of keys says what a key was, or that it does not know. It never says something else."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 from typing import Any

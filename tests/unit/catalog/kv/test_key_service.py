@@ -1,7 +1,5 @@
 """KeyValueService through its client, within the process and over a socket."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

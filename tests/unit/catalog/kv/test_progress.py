@@ -1,7 +1,5 @@
 """Progress messages in ``WatchKeys``."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A refused transaction leaves little in the memory of the servers."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.model.catalog import Check, Node, Service

@@ -1,7 +1,5 @@
 """Link records, and a cluster that has one."""
 
-from __future__ import annotations
-
 from rostra.common.model.links import ClusterLink, SetLink
 
 from ..backup.secure_state import Cluster

@@ -1,7 +1,5 @@
 """``link add`` and the reports, against an admission port that the test controls. TLS and the catalog are real."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from datetime import timedelta

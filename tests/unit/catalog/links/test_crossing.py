@@ -1,7 +1,5 @@
 """What crosses a link: two real catalogs, with a socket between them that records all requests."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator, Awaitable

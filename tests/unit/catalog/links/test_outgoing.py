@@ -1,7 +1,5 @@
 """When a catalog reports to a provider, and which state follows."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """The reader's links in the log, in snapshots and in restores."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """One command of each kind, with the resources that it touches."""
 
-from __future__ import annotations
-
 from rostra.catalog.audit.lines import Change
 from rostra.common.model.access import (
     AccessKind,

@@ -1,7 +1,5 @@
 """Callers with given permissions, and changes to their tokens."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """One request for each gRPC method."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from rostra.v1 import acl_pb2, catalog_pb2, keys_pb2, secrets_pb2

@@ -1,7 +1,5 @@
 """Lists, indexes and the topics of keys."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

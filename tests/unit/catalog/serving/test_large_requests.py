@@ -1,7 +1,5 @@
 """Nodes with thousands of checks, and transactions that read more than fits into a message."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Requests that only the leader can answer, when it does not."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """A request ID gives its outcome only to the same request, and a token only to the same credentials."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import uuid

@@ -1,7 +1,5 @@
 """The watch of a service, and how it and the watch of keys end."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

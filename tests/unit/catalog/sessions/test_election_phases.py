@@ -1,7 +1,5 @@
 """A candidate at every phase of its timers, on a virtual clock. Its session ends after exactly its time to live."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

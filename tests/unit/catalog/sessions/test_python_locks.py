@@ -1,7 +1,5 @@
 """The Python client's lock outlasts a failed agent for its whole TTL."""
 
-from __future__ import annotations
-
 import json
 from unittest.mock import patch
 

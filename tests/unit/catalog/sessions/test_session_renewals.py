@@ -1,7 +1,5 @@
 """Renewals of many sessions go to the leader together."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any

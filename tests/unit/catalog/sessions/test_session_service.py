@@ -1,7 +1,5 @@
 """SessionService: sessions, their time to live, and elections."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from pathlib import Path

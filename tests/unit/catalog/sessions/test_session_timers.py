@@ -1,7 +1,5 @@
 """When sessions end, on a clock of the test's own."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.catalog.sessions.timers import SessionTimers

@@ -1,7 +1,5 @@
 """The keys of the address index: every spelling of an IP address has the same one."""
 
-from __future__ import annotations
-
 from ipaddress import IPv6Address
 from itertools import combinations, product
 

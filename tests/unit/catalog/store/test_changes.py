@@ -1,7 +1,5 @@
 """What changed lately, and how the instances of a service were at any time since."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Groups of keys, while they grow beyond a tuple and shrink again."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

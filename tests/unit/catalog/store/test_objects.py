@@ -1,7 +1,5 @@
 """The garbage collector stops the process for each object that it tracks, so the state has none for a record."""
 
-from __future__ import annotations
-
 import gc
 import sys
 import uuid

@@ -1,7 +1,5 @@
 """The table of keys against a dictionary."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

@@ -1,7 +1,5 @@
 """Since when a check is in its state. The servers of the released version do not know it, so nothing else may depend on it."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from rostra.catalog.backup.backup import Backup

@@ -1,7 +1,5 @@
 """Which topics a change touches, and when they last changed."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.catalog.store.key_groups import MAX_TUPLE

@@ -1,7 +1,5 @@
 """An agent that answers DNS queries from real catalogs."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator

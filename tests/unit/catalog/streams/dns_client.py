@@ -1,7 +1,5 @@
 """A DNS responder on a real hub and catalog, which records what the hub requests from the server."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """A stream holds a bounded number of bytes at the server, whatever its caller sends, and whether or not it reads."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import AsyncIterator, Callable

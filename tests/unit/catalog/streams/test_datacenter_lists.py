@@ -1,7 +1,5 @@
 """The list of datacenters on the Watch stream."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Any
 

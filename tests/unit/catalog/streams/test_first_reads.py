@@ -1,7 +1,5 @@
 """A first read needs no view and no task, and gets the response that a view gives. The catalogs, hubs and DNS responders are real."""
 
-from __future__ import annotations
-
 import asyncio
 import struct
 

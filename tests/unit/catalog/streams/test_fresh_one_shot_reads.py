@@ -1,7 +1,5 @@
 """A first read takes one exchange, and is as fresh as after a barrier. The catalogs and hubs are real."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

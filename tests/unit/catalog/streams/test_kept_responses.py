@@ -1,7 +1,5 @@
 """An outage shows the state at its beginning, or an error. The catalogs, hubs and DNS responders are real."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The lines of all streams share one slice in each turn of the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

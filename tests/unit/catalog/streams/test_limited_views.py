@@ -1,7 +1,5 @@
 """What a hub shows to each token, with a real catalog behind it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Large, busy and many topics at one hub, with a real catalog behind it: how much they take, and that others are not harmed."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager

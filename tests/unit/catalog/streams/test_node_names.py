@@ -1,7 +1,5 @@
 """DNS lookups of many node names are answered from the node list."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Reads of one service or node by a hub, with a real catalog behind it: one-shot reads, direct calls and kept responses."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

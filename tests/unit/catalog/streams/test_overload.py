@@ -1,7 +1,5 @@
 """The write queue in front of a catalog's gRPC methods."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """New Watch streams enter one by one, when the event loop has time."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

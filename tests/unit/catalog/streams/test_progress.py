@@ -1,7 +1,5 @@
 """How a hub learns from a real catalog that its views show its write, and how many messages that takes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

@@ -1,7 +1,5 @@
 """How often streams get reports."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import pairwise
 

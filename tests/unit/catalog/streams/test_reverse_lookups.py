@@ -1,7 +1,5 @@
 """Reverse lookups find services in the server's address index."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Every byte that a process with few permissions receives on a Watch stream: nothing of it is about a hidden record."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

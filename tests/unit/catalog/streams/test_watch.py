@@ -1,7 +1,5 @@
 """The Watch and Write streams: snapshots, deltas, resumption, barriers in stream order, contact."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

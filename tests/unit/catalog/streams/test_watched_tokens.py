@@ -1,7 +1,5 @@
 """The tokens of a hub, with a real catalog behind it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Hubs and Watch streams on a real catalog."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from typing import Any

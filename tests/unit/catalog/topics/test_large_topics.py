@@ -1,7 +1,5 @@
 """Large topics are walked and loaded in steps, and their watchers get the same as those of small ones."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from itertools import pairwise

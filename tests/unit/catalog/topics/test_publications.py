@@ -1,7 +1,5 @@
 """What watchers of a topic are sent when several entries of the log are applied together."""
 
-from __future__ import annotations
-
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.topics.publications import Publications
 from rostra.common.model.catalog import Deregistration

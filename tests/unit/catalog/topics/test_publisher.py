@@ -1,7 +1,5 @@
 """A topic as it is published: the ring, snapshots in parts, and what one stream sends in which order."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 

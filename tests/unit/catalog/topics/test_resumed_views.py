@@ -1,7 +1,5 @@
 """A view that comes from any log position of another server ends up equal to the state, and learns no hidden name."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Mapping, Sequence

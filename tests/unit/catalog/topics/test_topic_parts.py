@@ -1,7 +1,5 @@
 """What each token is sent of a topic, what tokens share, and how much memory the publishers take."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """A catalog with one Watch stream, and tokens with partial permissions."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,8 +1,6 @@
 """The commands of access control: what they ask an agent, what they add to Consul's, and files as people save them. Their output is
 compared with Consul's in ``tests/interop/cli/test_access_control.py``."""
 
-from __future__ import annotations
-
 import json
 import os
 import stat

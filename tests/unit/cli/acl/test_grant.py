@@ -1,7 +1,5 @@
 """``rostra grant`` creates no token that nobody gets, and the commands say how to get one."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """``rostra explain``: what DNS answers, in words."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

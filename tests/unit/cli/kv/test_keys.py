@@ -1,7 +1,5 @@
 """``rostra kv`` beyond what the tests against Consul compare: files as people save them, prompts on a terminal, long work."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

@@ -1,7 +1,5 @@
 """The bounded difference of two texts."""
 
-from __future__ import annotations
-
 import difflib
 import re
 from random import Random

@@ -1,7 +1,5 @@
 """``rostra lock`` where an agent does not answer as it should. The rest is in the tests against Consul."""
 
-from __future__ import annotations
-
 import http.server
 import json
 import os

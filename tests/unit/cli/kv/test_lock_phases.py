@@ -1,7 +1,5 @@
 """``rostra lock`` at every phase of its timers, on a virtual clock. Its threads run one at a time, and wait in the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import threading

@@ -1,7 +1,5 @@
 """``rostra operator autopilot state -wait``, on a fake clock, against answers that the gateway's own code makes."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """What ``rostra rotate`` prints while a change goes on."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

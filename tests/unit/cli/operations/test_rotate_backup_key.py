@@ -1,7 +1,5 @@
 """``rostra rotate backup-key``: what happens to the file, and what the wait for a backup says."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.cli.commands import rotate, rotate_backup_key

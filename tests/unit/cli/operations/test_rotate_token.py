@@ -1,7 +1,5 @@
 """``rostra rotate token``, interrupted before and after each of its requests."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

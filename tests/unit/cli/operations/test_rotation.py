@@ -1,7 +1,5 @@
 """The order of the steps of ``rostra rotate all``."""
 
-from __future__ import annotations
-
 import copy
 
 import pytest

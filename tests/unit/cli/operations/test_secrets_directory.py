@@ -1,7 +1,5 @@
 """Which servers the exported files name, and which token they keep on record."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

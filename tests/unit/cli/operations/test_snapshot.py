@@ -1,7 +1,5 @@
 """``rostra snapshot``: Consul 1.8.7's words, and a file that is whole or not there."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -1,7 +1,5 @@
 """Programs do not outlive ``rostra lock`` and ``rostra watch``. The commands are real processes, with and without a terminal."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import pty

@@ -1,7 +1,5 @@
 """What ``rostra up`` refuses before it starts a process. ``tests/process/test_up.py`` has the rest."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The application behaves as without ``registered``."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Iterable

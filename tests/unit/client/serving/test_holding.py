@@ -1,7 +1,5 @@
 """What ``SigtermDelay`` does where no server is needed to see it."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

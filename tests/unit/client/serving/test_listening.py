@@ -1,7 +1,5 @@
 """Searching for the server's sockets changes nothing in the process."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import socket

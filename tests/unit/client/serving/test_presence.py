@@ -1,7 +1,5 @@
 """An instance from its registration to its end, with an agent that notes what it is asked."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket
@@ -42,7 +40,7 @@ class Agent:
                 self.services.pop(path.rpartition("/")[2], None)
             self.paths.append(path)
             writer.write(b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n" + json.dumps(self.servers if "peers" in path else {}).encode())
-        except (OSError, EOFError):  # the instance is leaving
+        except OSError, EOFError:  # the instance is leaving
             pass
         finally:
             writer.close()

@@ -1,7 +1,5 @@
 """What is registered for a process, from what the program and its server say."""
 
-from __future__ import annotations
-
 import os
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A service with a check of its own stays in discovery while gunicorn replaces its worker."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """What service and node identities and the templated policies grant."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.access import Level, Permissions, Policy, Resource

@@ -1,7 +1,5 @@
 """How rules decide together: each case by itself, and random policies against a simple reference."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

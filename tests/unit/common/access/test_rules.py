@@ -1,7 +1,5 @@
 """The text of a policy: what is accepted, refused and ignored, as in Consul but for warnings."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 

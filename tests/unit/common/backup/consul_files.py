@@ -1,7 +1,5 @@
 """Files as Consul writes them, made without rostra's writer."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

@@ -1,7 +1,5 @@
 """A backup destination with prepared files."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import UNSET
 

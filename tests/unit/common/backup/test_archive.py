@@ -1,7 +1,5 @@
 """A backup's file is read back as it was written, standard tools read it, and whatever is wrong with it is named."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import json

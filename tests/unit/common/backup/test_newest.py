@@ -1,7 +1,5 @@
 """Which file a backup destination stands for."""
 
-from __future__ import annotations
-
 import io
 import os
 from datetime import UTC, datetime

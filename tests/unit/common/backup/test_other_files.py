@@ -1,7 +1,5 @@
 """Files of other programs in a backup directory are skipped. Corrupt backups are not."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import random

@@ -1,7 +1,5 @@
 """The records of Consul's file: odd ones are kept or named, and a file that is corrupt or made to exhaust the reader is refused."""
 
-from __future__ import annotations
-
 import itertools
 import random
 import tracemalloc

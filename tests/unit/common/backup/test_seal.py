@@ -1,7 +1,5 @@
 """Stanzas of other recipients in the header of a sealed file."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.backup.archive import BadSnapshot

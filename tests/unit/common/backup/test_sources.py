@@ -1,7 +1,5 @@
 """Finding a backup, and opening its seal. ``tests/interop/backup`` has the real age and a real S3."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

@@ -1,7 +1,5 @@
 """What is to be there after a power cut is synced by its content and by its name, in that order."""
 
-from __future__ import annotations
-
 import os
 import random
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Files for secrets, also in a Python without ``os.memfd_create``."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from pathlib import Path

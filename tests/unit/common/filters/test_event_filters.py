@@ -1,7 +1,5 @@
 """The filters of user events: which agents keep an event, and which filters are refused."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.filters.events import check_event, matches

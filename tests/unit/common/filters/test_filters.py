@@ -1,7 +1,5 @@
 """Filter expressions: what they select, and where they are wrong. A real Consul is asked the same in tests/interop/gateway."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

@@ -1,7 +1,5 @@
 """Selectors of binding rules (the examples of docs for auth methods)."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.filters import compile_filter

@@ -2,8 +2,6 @@
 
 Usage: ``stop_race.py listener|application SOCKET``. It runs in its own process, because the failure is a SIGSEGV."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import selectors

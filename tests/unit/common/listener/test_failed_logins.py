@@ -1,7 +1,5 @@
 """The limit on failed logins."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """What a catalog learns about the caller of a forwarded stream."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 
 import pytest

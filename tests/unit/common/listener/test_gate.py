@@ -1,7 +1,5 @@
 """The check in front of the methods of a listener, over a real connection."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

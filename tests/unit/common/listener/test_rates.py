@@ -1,7 +1,5 @@
 """The rate limits, on a clock that the test moves."""
 
-from __future__ import annotations
-
 import contextlib
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Our reflection and our copies of the standard contracts, compared with those of gRPC's own packages."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from types import SimpleNamespace
 from typing import Any

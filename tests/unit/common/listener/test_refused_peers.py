@@ -1,7 +1,5 @@
 """Peers that do not speak gRPC to the server port are found through the kernel, and logged once."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket

@@ -1,7 +1,5 @@
 """A gRPC server stops without a crash, whatever its calls and its callers do."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A stopping gRPC server and the unix socket of the process that replaces it."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The table of who may call each method, compared with the contracts."""
 
-from __future__ import annotations
-
 import importlib
 import pkgutil
 

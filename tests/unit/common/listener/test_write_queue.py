@@ -1,7 +1,5 @@
 """The write queue in front of a simulated cluster, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

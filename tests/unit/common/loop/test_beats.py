@@ -1,7 +1,5 @@
 """Periodic tasks wake together."""
 
-from __future__ import annotations
-
 import asyncio
 
 from rostra.common.loop.beats import beat_after, next_beat

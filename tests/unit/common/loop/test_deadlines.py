@@ -1,7 +1,5 @@
 """Many deadlines under one timer: each is kept, none expires early, and one that is removed never expires."""
 
-from __future__ import annotations
-
 import asyncio
 
 from rostra.common.loop.deadlines import TICK_S, Deadlines

@@ -1,7 +1,5 @@
 """However much long work there is, a turn of the event loop has only a few slices of it. The clock moves only when work is done."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A timeout in steps ends when its iterator does."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from itertools import repeat

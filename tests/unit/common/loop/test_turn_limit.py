@@ -1,7 +1,5 @@
 """Only a few of thousands of steps run in one turn of the event loop, and none is lost by waiting."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

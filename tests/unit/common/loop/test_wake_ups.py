@@ -1,7 +1,5 @@
 """The socket by which gRPC wakes the event loop does not fill up while the turns are long."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

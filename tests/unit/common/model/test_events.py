@@ -1,7 +1,5 @@
 """User events on the wire: Consul's form byte for byte, its limits, and what strangers may send."""
 
-from __future__ import annotations
-
 import msgpack
 import pytest
 from hypothesis import given

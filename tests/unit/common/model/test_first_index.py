@@ -1,7 +1,5 @@
 """New clusters have small indexes, and a recovery continues above the lost ones."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.model.first_index import (

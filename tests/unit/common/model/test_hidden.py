@@ -1,7 +1,5 @@
 """URLs in lines, errors and outputs have no credentials."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.errors import BadRequest

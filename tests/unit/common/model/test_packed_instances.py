@@ -1,7 +1,5 @@
 """Packed instances arrive as they do in protobuf."""
 
-from __future__ import annotations
-
 import zlib
 from typing import get_args
 

@@ -1,7 +1,5 @@
 """Only the name that policies reserve makes a runner."""
 
-from __future__ import annotations
-
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance
 from rostra.common.model.runners import RUNNER_SERVICE, passing_runners
 

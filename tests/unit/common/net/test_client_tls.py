@@ -1,7 +1,5 @@
 """Contexts of clients judge certificates alike on every version of Python."""
 
-from __future__ import annotations
-
 import ssl
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """``0.0.0.0`` at a listener for clients includes IPv6, but never depends on it."""
 
-from __future__ import annotations
-
 import errno
 import socket
 from typing import Any

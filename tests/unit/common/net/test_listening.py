@@ -1,7 +1,5 @@
 """Sockets that listeners listen on."""
 
-from __future__ import annotations
-
 import os
 import socket
 from pathlib import Path

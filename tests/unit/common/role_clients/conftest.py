@@ -1,7 +1,5 @@
 """A whole node in memory, its roles wired by one kind of channel: over a socket, or within the process."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator, Coroutine, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The conversions of the consensus client."""
 
-from __future__ import annotations
-
 from rostra.common.role_clients.consensus import configuration_from_proto, configuration_to_proto
 from rostra.v1 import consensus_pb2, raft_pb2
 

@@ -1,7 +1,5 @@
 """Every client over both kinds of channel, against the real roles: the same calls, answers, errors and ends."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import uuid

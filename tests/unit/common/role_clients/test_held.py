@@ -1,7 +1,5 @@
 """Calls wait for a role that is replaced, and a write is never done twice."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

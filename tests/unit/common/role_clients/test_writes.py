@@ -1,7 +1,5 @@
 """Writes in a node with one server and its log in memory."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

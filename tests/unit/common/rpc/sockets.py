@@ -1,7 +1,5 @@
 """Serves handlers on a unix socket."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator
 from pathlib import Path

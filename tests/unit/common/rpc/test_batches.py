@@ -1,7 +1,5 @@
 """Calls in batches, from the role clients to the methods of a listener, over a real connection."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

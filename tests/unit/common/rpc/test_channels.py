@@ -1,7 +1,5 @@
 """One contract for every channel: what a client sees is the same over a socket, over TLS, and within the process."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import gc

@@ -1,7 +1,5 @@
 """A method may return its response already encoded."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.rpc.handlers import Handlers

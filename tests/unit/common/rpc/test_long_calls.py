@@ -1,7 +1,5 @@
 """Calls that last share a limit for the bytes of their long requests."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

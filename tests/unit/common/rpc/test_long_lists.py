@@ -1,7 +1,5 @@
 """Each list of the public gRPC API has pages or parts, or a bound that is stated here (docs/design/listeners.md#long-lists)."""
 
-from __future__ import annotations
-
 import importlib
 from importlib.resources import files
 from pathlib import PurePath

@@ -1,7 +1,5 @@
 """``google.rpc.ErrorInfo`` in failed calls, read with Google's own messages."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

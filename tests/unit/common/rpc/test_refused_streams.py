@@ -1,7 +1,5 @@
 """A stream that the server refuses ends with the server's reason, also for a caller that is still sending."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from pathlib import Path

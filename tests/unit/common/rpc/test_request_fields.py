@@ -1,7 +1,5 @@
 """The names of the HTTP API become paths in a request."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Lists in gRPC requests are counted at the listener, before a method sees them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import grpc

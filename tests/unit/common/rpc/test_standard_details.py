@@ -1,7 +1,5 @@
 """Our standard error details, read by Google's own messages."""
 
-from __future__ import annotations
-
 import grpc
 import pytest
 

@@ -1,7 +1,5 @@
 """Errors keep their data on the way between processes."""
 
-from __future__ import annotations
-
 import grpc
 import pytest
 from grpc import aio

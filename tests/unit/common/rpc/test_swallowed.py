@@ -1,7 +1,5 @@
 """Connections on which nothing is said: one whose network swallows what is sent has to be given up from this side, any other stays."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Mapping

@@ -1,7 +1,5 @@
 """gRPC listens and connects where our addresses say."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shutil

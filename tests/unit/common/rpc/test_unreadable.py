@@ -1,7 +1,5 @@
 """Bytes that are no message, from either side of a call, are an error with a name and not a failure of whoever gets them."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncIterator
 from pathlib import Path

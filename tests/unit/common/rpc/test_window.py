@@ -1,7 +1,5 @@
 """The window of flow control that a channel offers. gRPC ignores an option that it does not know, so the test reads the frames."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """An operator is notified once of a service that DNS cannot find."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 

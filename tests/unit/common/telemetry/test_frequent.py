@@ -1,7 +1,5 @@
 """Events that are logged for each request read as any other, whichever way their lines are made."""
 
-from __future__ import annotations
-
 import json
 import logging
 import re

@@ -1,7 +1,5 @@
 """Cycles that lived long before they died are collected: soon where the process is idle, late where it is not, and those set aside too."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

@@ -1,7 +1,5 @@
 """Rotation of the agent log and the audit log: which files are deleted."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

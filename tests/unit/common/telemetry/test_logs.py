@@ -1,7 +1,5 @@
 """A log line is a constant event with fields, as text or as JSON."""
 
-from __future__ import annotations
-
 import json
 import logging
 import os

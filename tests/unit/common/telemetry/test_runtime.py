@@ -1,7 +1,5 @@
 """The process itself, by Consul's names."""
 
-from __future__ import annotations
-
 import gc
 
 import pytest

@@ -1,7 +1,5 @@
 """What ``rostra info`` shows as numbers is a metric, too."""
 
-from __future__ import annotations
-
 from rostra.common.telemetry.metrics import StatsCollector
 
 

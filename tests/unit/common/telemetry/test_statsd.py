@@ -1,7 +1,5 @@
 """What statsd gets of counters, gauges and samples."""
 
-from __future__ import annotations
-
 import math
 import socket
 from collections.abc import Iterator

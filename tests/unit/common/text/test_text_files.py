@@ -1,7 +1,5 @@
 """Text files as people save them."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.text.text_files import decode

@@ -1,7 +1,5 @@
 """What is taken from the headers of a stranger, and what a step passes on."""
 
-from __future__ import annotations
-
 import logging
 import re
 import sys

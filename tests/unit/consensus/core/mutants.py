@@ -1,7 +1,5 @@
 """Raft cores with one fault each. These faults need a rare order of events, which a test in ``test_paper`` plays."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

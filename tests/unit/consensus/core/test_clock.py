@@ -1,7 +1,5 @@
 """The time of the log passes at the real rate whatever the wall clocks do, and its date follows the leader's."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.model.consensus import CommittedEntry

@@ -1,7 +1,5 @@
 """The history of configurations: the latest counts, and every one that may have to come back is kept."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.consensus.core.configuration import Configuration, ConfigurationHistory, decode_configuration

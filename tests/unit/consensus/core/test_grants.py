@@ -1,7 +1,5 @@
 """Read grants: a follower answers default reads by itself, and nobody can know of an entry that it lacks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Invalid messages on the port between servers do not end the process, and do not get into the log."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator
 from types import SimpleNamespace

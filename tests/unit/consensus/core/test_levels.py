@@ -1,8 +1,6 @@
 """Versions side by side: a kind of command that is new is used only once every server understands it, and from then on permanently
 (docs/design/versions.md)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from random import Random
 

@@ -1,7 +1,5 @@
 """The core's view of the log after a restart, a conflict and a full cache."""
 
-from __future__ import annotations
-
 from rostra.consensus.core.log import Log, size_of
 from rostra.consensus.core.model import Write
 from rostra.consensus.storage.storage import MemoryStore

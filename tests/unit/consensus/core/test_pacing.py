@@ -1,7 +1,5 @@
 """How many messages a write takes, and how soon the followers know of its commit."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.consensus.core.messages import AppendRequest

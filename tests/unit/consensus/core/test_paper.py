@@ -1,7 +1,5 @@
 """What Ongaro's thesis (2014) says, section by section, of real cores on a hand-driven clock, disk and network."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

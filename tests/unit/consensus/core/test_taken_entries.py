@@ -1,7 +1,5 @@
 """A state machine in the same process gets few entries by a call, and everything else from its stream, each entry once."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """``raft_multiplier``: the times of the protocol, and what they promise together."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 

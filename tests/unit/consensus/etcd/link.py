@@ -1,7 +1,5 @@
 """The way from one server to the etcd in memory, with faults drawn from a seed. It keeps the promises of ``Members``, and no others."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

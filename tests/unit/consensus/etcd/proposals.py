@@ -1,7 +1,5 @@
 """Proposes commands, and reads them from etcd."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from rostra.consensus.core.model import EntryKind

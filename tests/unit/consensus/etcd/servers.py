@@ -1,7 +1,5 @@
 """Whole servers on the etcd in memory: the real engine, with a state machine that keeps the commands, and streams between them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

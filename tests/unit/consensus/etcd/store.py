@@ -1,7 +1,5 @@
 """An etcd in memory: keys with revisions, transactions, leases, history, compaction and a quota. It answers as a real one does."""
 
-from __future__ import annotations
-
 import copy
 import math
 import operator

@@ -1,7 +1,5 @@
 """A lease proves only that a server reaches etcd: servers that are cut off, refused, or of another cluster. In virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

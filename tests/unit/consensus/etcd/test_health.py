@@ -1,7 +1,5 @@
 """What a server says about the etcd cluster that it depends on."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

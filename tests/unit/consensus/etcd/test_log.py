@@ -1,7 +1,5 @@
 """The append rule, on an etcd in memory that answers at once."""
 
-from __future__ import annotations
-
 from rostra.common.model.keys import SMALL_COMMAND_BYTES
 from rostra.common.rpc.inprocess import MAX_MESSAGE_BYTES
 from rostra.consensus.core.model import PeerId

@@ -1,7 +1,5 @@
 """What a caller receives when attempts end differently. Real clusters are in ``tests/process/etcd``."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

@@ -1,7 +1,5 @@
 """What single faults do to a server: one situation for each test, on an etcd in memory and in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -3,8 +3,6 @@
 ``ROSTRA_ETCD_SEEDS=100`` runs more of them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """The limits of etcd, its quota and the size of a request, on an etcd in memory and in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """What a server makes of the responses of etcd: it continues only a log that provably follows its own."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

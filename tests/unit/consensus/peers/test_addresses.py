@@ -1,7 +1,5 @@
 """Where the messages for a server go."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator
 

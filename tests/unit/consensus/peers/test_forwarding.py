@@ -1,7 +1,5 @@
 """Proposals on their way to the leader, and what bounds them."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """What waits in front of a peer's stream, and what leaves together."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """No connection to a server outlives the address that it was made for."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

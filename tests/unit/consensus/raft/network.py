@@ -1,7 +1,5 @@
 """Runs Raft drivers on an in-memory network."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

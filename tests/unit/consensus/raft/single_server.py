@@ -1,7 +1,5 @@
 """Runs one Raft driver on a real store."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Sequence

@@ -1,7 +1,5 @@
 """``-bootstrap-expect``: one promise each, durable, from all or nothing is written; and who is refused, and how that reads."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """Which cluster remains when two clusters of dev agents meet."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from types import SimpleNamespace

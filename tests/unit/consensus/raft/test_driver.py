@@ -1,7 +1,5 @@
 """The asyncio shell with one server, over both stores: what a proposer, a reader and a state machine rely on."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Three drivers in one loop, joined by a transport that hands batches over: forwarding, follower reads, failover, snapshots."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator, Sequence

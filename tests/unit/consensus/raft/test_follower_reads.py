@@ -1,7 +1,5 @@
 """Read indexes that a follower gets from its leader."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A snapshot on its way from one server to another, over connections that break."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Large entries: what is read and kept is limited by their bytes, not by their number."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

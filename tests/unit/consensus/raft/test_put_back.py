@@ -1,7 +1,5 @@
 """A server returns with less than it had acknowledged, or with committed entries that the others have lost."""
 
-from __future__ import annotations
-
 import copy
 
 import pytest

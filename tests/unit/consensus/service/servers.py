@@ -1,7 +1,5 @@
 """Raft servers whose disks and catalogs can stall."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A state machine on its stream, as the servicer serves it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """``raft_snapshot_threshold``, ``raft_snapshot_interval`` and ``raft_trailing_logs``, with a catalog as the state machine."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

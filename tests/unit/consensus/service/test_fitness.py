@@ -1,7 +1,5 @@
 """Link faults, with real engines in virtual time and scripted gossip."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Raft's numbers under Consul's names, in Prometheus' text and in Consul's JSON."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What a server reports of the entries that its catalog needs to be current, also if it does not have them."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 

@@ -1,7 +1,5 @@
 """Rounds of a ReadIndex stream: by a callback first, by a task where that brings nothing."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, cast
 

@@ -1,7 +1,5 @@
 """A leader that makes no progress hands over, with both engines: real drivers in virtual time, whose disks and catalogs can hang."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import threading

@@ -1,7 +1,5 @@
 """Tickets: how a server recognises the calls of the others without certificates."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

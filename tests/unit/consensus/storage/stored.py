@@ -1,7 +1,5 @@
 """Log entries, snapshots, and a role that opens their directory."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator

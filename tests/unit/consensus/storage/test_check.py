@@ -1,7 +1,5 @@
 """The check of a store at start: what it finds, and that a child that dies of it is explained."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """A server's directory after ``kill -9`` and some damage: the start is refused with the name of the file and the way out."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Iterator
 from pathlib import Path

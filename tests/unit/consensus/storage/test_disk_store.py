@@ -1,7 +1,5 @@
 """The journal before the log: what a crash, a corrupt disk or an older version makes of it. ``test_store`` has what all stores promise."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """``peers.json``: the survivors of a lost quorum go on with what they have."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from pathlib import Path

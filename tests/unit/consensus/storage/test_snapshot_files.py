@@ -1,7 +1,5 @@
 """Snapshots on disk: whole or not there, resumed where they broke off, and the older one good whatever happens to the newer."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

@@ -1,7 +1,5 @@
 """One suite over every store: what a core relies on when it starts again. Then what only a disk can do wrong."""
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

@@ -1,7 +1,5 @@
 """Every form of names, and what is answered where there is nothing, as correct DNS has it."""
 
-from __future__ import annotations
-
 import dns.edns
 import dns.flags
 import dns.message

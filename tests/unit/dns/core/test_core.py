@@ -1,7 +1,5 @@
 """What is kept, for how long, and in which order things come."""
 
-from __future__ import annotations
-
 import gc
 import random
 import tracemalloc

@@ -1,7 +1,5 @@
 """What an answer costs, in calls of Python functions and in garbage, and that the cheap ways give the same answers."""
 
-from __future__ import annotations
-
 import gc
 import random
 import sys

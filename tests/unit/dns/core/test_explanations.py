@@ -1,7 +1,5 @@
 """Why an instance is not in DNS, or not in every answer: the same as what DNS answers."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from typing import NamedTuple

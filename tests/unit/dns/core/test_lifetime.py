@@ -1,7 +1,5 @@
 """The cache lifetime of a response is read from its record headers."""
 
-from __future__ import annotations
-
 import dns.message
 import dns.rrset
 import pytest

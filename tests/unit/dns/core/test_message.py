@@ -1,7 +1,5 @@
 """What fits where: sizes, limits, truncation, compression, EDNS."""
 
-from __future__ import annotations
-
 import dns.edns
 import dns.flags
 import dns.message

@@ -1,7 +1,5 @@
 """What the labels under a domain mean."""
 
-from __future__ import annotations
-
 from ipaddress import IPv4Address, IPv6Address
 
 import pytest

@@ -1,7 +1,5 @@
 """Whatever bytes come: a valid answer or none; whatever is asked: it fits, or carries TC."""
 
-from __future__ import annotations
-
 import random
 
 import dns.edns

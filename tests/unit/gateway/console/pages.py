@@ -1,7 +1,5 @@
 """Parses the pages of the web console."""
 
-from __future__ import annotations
-
 import json
 from html.parser import HTMLParser
 

@@ -1,7 +1,5 @@
 """The web console's page and files, as a browser gets them."""
 
-from __future__ import annotations
-
 import gzip
 import re
 from base64 import b64encode

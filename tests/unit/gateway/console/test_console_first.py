@@ -1,7 +1,5 @@
 """The response that the web console's page contains, so that the browser need not ask for it."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable

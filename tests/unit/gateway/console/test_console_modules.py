@@ -1,7 +1,5 @@
 """The modules of the web console, joined into few scripts. The browser runs them in ``tests/browser``."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

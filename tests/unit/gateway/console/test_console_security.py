@@ -1,7 +1,5 @@
 """What protects the users of the web console (docs/reference/security.md), as browsers and proxies see it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

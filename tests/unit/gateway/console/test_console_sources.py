@@ -1,7 +1,5 @@
 """What the console's files must never contain. ``.ci/run`` checks their types and format with deno."""
 
-from __future__ import annotations
-
 import re
 
 from rostra.gateway.console.assets import STATIC

@@ -1,7 +1,5 @@
 """Leadership watches on the gRPC port."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """A stream without a token does not outlive the agent's default token."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Any

@@ -1,7 +1,5 @@
 """The rules of the HTTP API in front of the methods of the gRPC port."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """GossipService as clients get it from the public listener, with access control."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

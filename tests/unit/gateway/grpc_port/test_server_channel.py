@@ -1,7 +1,5 @@
 """A client agent passes calls on to the server that provides its views."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator

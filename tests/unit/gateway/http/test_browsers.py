@@ -1,7 +1,5 @@
 """What web pages may ask: the decision table of ``rostra.gateway.http.browsers``, and that each way through the gateway obeys it."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.gateway.http.browsers import BrowserPolicy

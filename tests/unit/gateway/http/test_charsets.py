@@ -1,7 +1,5 @@
 """A health report counts whatever its encoding. Names must be Unicode."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

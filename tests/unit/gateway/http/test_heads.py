@@ -1,7 +1,5 @@
 """Heads that are refused, what becomes of the requests before them and of the connection. That all ways answer alike is in test_ways."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The query of a request."""
 
-from __future__ import annotations
-
 from itertools import product
 from urllib.parse import parse_qs
 

@@ -1,7 +1,5 @@
 """Starts blocking queries, and checks that they still wait."""
 
-from __future__ import annotations
-
 import asyncio
 
 from tests.support.waiting import until

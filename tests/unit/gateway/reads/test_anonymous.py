@@ -1,7 +1,5 @@
 """Which answers are marked as incomplete for the want of a token."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.access.caller import ReportingCaller

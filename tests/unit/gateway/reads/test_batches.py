@@ -1,7 +1,5 @@
 """A batch of default reads: closed when the turn is over, then served by one barrier."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, cast
 

@@ -1,7 +1,5 @@
 """Blocking queries over the wire: when they wake and when they do not. The index rules alone are in test_resultsets."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import logging

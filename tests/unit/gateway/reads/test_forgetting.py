@@ -1,7 +1,5 @@
 """The gateway forgets what nobody asks for any more, and no blocking query notices it."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import weakref

@@ -1,7 +1,5 @@
 """How fresh reads are, and what they say of it."""
 
-from __future__ import annotations
-
 import gzip
 
 import pytest

@@ -1,7 +1,5 @@
 """Lists without a view. Two gateways with real hubs read one catalog; the hub of one has no room for any view."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 from itertools import pairwise

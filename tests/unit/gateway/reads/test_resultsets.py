@@ -1,7 +1,5 @@
 """The index of a response: for one read an index names one answer, and whoever holds the response sleeps."""
 
-from __future__ import annotations
-
 import random
 import weakref
 

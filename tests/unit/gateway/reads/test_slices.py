@@ -1,7 +1,5 @@
 """Filters over thousands of records: the same responses, made in slices between which the loop turns."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 

@@ -1,7 +1,5 @@
 """Random requests in each HTTP dialect, and their expected responses."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import re

@@ -1,7 +1,5 @@
 """Reads the counter of refused requests."""
 
-from __future__ import annotations
-
 from prometheus_client import REGISTRY
 
 

@@ -1,7 +1,5 @@
 """A burst of blocking queries begins over many turns of the loop, and holds up no other request. No request is lost by waiting."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

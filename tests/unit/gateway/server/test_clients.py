@@ -1,7 +1,5 @@
 """The limits on the connections of one address: watches have their own."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

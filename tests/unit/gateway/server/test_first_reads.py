@@ -1,7 +1,5 @@
 """The first read of a service at the gateway of a client agent, with a real hub."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

@@ -1,7 +1,5 @@
 """No input makes the gateway fail: whatever a client sends, the response is 2xx, 3xx or 4xx, and comes."""
 
-from __future__ import annotations
-
 import json
 import random
 from typing import Any

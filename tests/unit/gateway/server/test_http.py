@@ -1,7 +1,5 @@
 """The HTTP listener itself: methods, paths that are not served, limits, rules, and bytes that are no HTTP."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

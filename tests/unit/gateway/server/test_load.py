@@ -1,7 +1,5 @@
 """What one client can cost: long lists in requests, long responses, answers without a reader, and request rates."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

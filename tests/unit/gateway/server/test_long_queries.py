@@ -1,7 +1,5 @@
 """What a caller writes into a query counts towards limits in bytes, while it waits and in the caches."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.gateway.reads import resultsets

@@ -1,7 +1,5 @@
 """A request is recognized without the parser only if the parser would read the same."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.gateway.server.memo import MAX_HEAD_BYTES, MAX_HEADS, Memo

@@ -1,7 +1,5 @@
 """HTTP responses while the write queue is full."""
 
-from __future__ import annotations
-
 from rostra.client import http
 from rostra.common.listener.write_queue import MIN_WINDOW
 from rostra.errors import OVERLOADED

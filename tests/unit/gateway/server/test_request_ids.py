@@ -1,7 +1,5 @@
 """``X-Request-Id`` is in the response to its own request, whatever way that takes, and in no other."""
 
-from __future__ import annotations
-
 import logging
 import re
 

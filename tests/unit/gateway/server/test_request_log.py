@@ -1,7 +1,5 @@
 """Requests in the log: each once, whatever way it takes, and only for who wants to see them."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

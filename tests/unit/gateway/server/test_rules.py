@@ -1,7 +1,5 @@
 """The headers of every response."""
 
-from __future__ import annotations
-
 from rostra.gateway.server.rules import Rules
 from rostra.gateway.settings import GatewaySettings
 

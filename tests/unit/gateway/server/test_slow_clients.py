@@ -3,8 +3,6 @@
 The tests run on both event loops, because agents use uvloop's transports but only asyncio's timers follow the fake clock.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import asynccontextmanager

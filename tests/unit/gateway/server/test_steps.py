@@ -1,7 +1,5 @@
 """Every request takes the same steps, from a browser or a program, with or without the memo."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import AsyncIterator

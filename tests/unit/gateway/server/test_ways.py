@@ -1,8 +1,6 @@
 """The shortcuts behave exactly like the steps that they shorten: with or without the memo and a task, a request gets the same bytes,
 however it arrives."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

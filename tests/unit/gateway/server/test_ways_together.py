@@ -5,8 +5,6 @@ middle of a request or of a response. Requests are random: reads of the catalog 
 what is refused. Everything follows from the seed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import re

@@ -1,7 +1,5 @@
 """A push-pull of any size is taken in by turns of bounded work, and by then nothing else has had to wait."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Members that the catalog has and gossip does not know: how they are found, listed, and forced to leave."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Queries and user events of one member (gossip-wire section 12.6 and 12.7)."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

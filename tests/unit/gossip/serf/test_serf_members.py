@@ -1,7 +1,5 @@
 """A member's status in Serf's eyes: every transition (gossip-wire section 12.3)."""
 
-from __future__ import annotations
-
 import math
 import random
 

@@ -1,7 +1,5 @@
 """Who may be a member."""
 
-from __future__ import annotations
-
 import ipaddress
 
 import pytest

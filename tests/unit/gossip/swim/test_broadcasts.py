@@ -1,7 +1,5 @@
 """The piggyback queue (gossip-wire section 11)."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Network coordinates (gossip-wire section 14)."""
 
-from __future__ import annotations
-
 import math
 import random
 

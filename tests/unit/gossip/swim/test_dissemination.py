@@ -1,7 +1,5 @@
 """How messages become datagrams (gossip-wire sections 3.3, 3.5 and 11)."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """The rules of membership, one by one (gossip-wire section 9), and as properties of any sequence of messages."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 

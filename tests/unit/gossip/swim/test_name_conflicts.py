@@ -1,7 +1,5 @@
 """Name conflicts as one member sees them. ``tests/simulation/gossip`` tests them with whole pools."""
 
-from __future__ import annotations
-
 import math
 import random
 

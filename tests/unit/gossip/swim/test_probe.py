@@ -1,7 +1,5 @@
 """Failure detection, probe by probe (SWIM section 3.1, Lifeguard; gossip-wire section 10)."""
 
-from __future__ import annotations
-
 import random
 from contextlib import AbstractContextManager
 

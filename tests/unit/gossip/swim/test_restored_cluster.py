@@ -1,7 +1,5 @@
 """When a client gives its suspected servers up for those of a restored cluster, and when it must not."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

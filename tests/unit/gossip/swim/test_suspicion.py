@@ -1,7 +1,5 @@
 """The suspicion timeout (Lifeguard; gossip-wire section 9.5)."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.gossip.swim.suspicion import Suspicion, minimum_timeout_s, timeout_s, wanted_confirmations

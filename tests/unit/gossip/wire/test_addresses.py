@@ -1,8 +1,6 @@
 """Addresses that others send, over real sockets: none of them ends the process. uvloop, on which agents run, refuses some of them in
 another way than asyncio's own loop, on which a program that embeds a pool may run."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import socket

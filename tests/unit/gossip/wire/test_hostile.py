@@ -1,7 +1,5 @@
 """Hostile and broken input: one typed refusal, counted; never another exception, never memory or time without bound."""
 
-from __future__ import annotations
-
 import random
 import struct
 import tracemalloc

@@ -1,7 +1,5 @@
 """Packets captured from real Serf and Consul agents decode to what was seen, and encode back to what such an agent accepts."""
 
-from __future__ import annotations
-
 import hashlib
 from typing import Any
 

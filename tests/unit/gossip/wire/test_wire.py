@@ -1,7 +1,5 @@
 """The codec: encode and decode are inverse, and every form that real peers accept is accepted."""
 
-from __future__ import annotations
-
 import contextlib
 
 import msgpack as library

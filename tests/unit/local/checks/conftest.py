@@ -1,7 +1,5 @@
 """Certificates that nobody trusts."""
 
-from __future__ import annotations
-
 import datetime
 import ipaddress
 import ssl

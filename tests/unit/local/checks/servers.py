@@ -1,7 +1,5 @@
 """Servers for checks to probe, on 127.0.0.1, whose behaviour a test says in a line."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """TCP, UDP, HTTP/2 ping and gRPC health checks."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """HTTP checks, as Consul's: what is passing, what is shown, what is sent."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Any

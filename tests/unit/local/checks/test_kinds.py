@@ -1,7 +1,5 @@
 """Every kind of check that agents run has a runner."""
 
-from __future__ import annotations
-
 from rostra.common.model.check_kinds import CHECK_KINDS
 from rostra.local.checks.kinds import RUNNERS
 

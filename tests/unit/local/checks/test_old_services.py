@@ -1,7 +1,5 @@
 """Checks with TLS reach the services that Consul's checks reach, and still refuse a wrong certificate."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

@@ -1,7 +1,5 @@
 """Scripts, services of the operating system, and scripts in containers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ctypes

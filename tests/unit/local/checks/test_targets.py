@@ -1,7 +1,5 @@
 """A check gives its target no reason to log an error, and no target makes a check expensive."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import itertools

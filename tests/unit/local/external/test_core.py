@@ -1,7 +1,5 @@
 """What a runner writes, and when."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A runner whose views are behind the catalog, in virtual time. Its check has no port, so it fails without a connection."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

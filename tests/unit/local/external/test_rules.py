@@ -1,7 +1,5 @@
 """Which nodes, checks and addresses a runner takes. Nothing here opens a connection."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.agent_api.rules import refusal_of

@@ -1,7 +1,5 @@
 """Maps a container engine's response to service instances."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

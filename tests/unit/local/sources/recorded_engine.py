@@ -7,8 +7,6 @@ sick          -p 81 -l SERVICE_NAME=sick --health-cmd "test -e /well"
 shop-front-1  by Compose, with the ports 80 and 9090, and Traefik's labels for 80
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import copy

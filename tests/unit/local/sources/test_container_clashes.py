@@ -1,7 +1,5 @@
 """Containers are compared with the tags of all services."""
 
-from __future__ import annotations
-
 from rostra.common.model.catalog import ServiceSummary
 from rostra.local.sources.container_clashes import clashes
 

@@ -1,7 +1,5 @@
 """From an inspected container to its instances, with responses recorded from Podman."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.model.catalog import CheckDefinition, HealthStatus, Service

@@ -1,7 +1,5 @@
 """The source of containers follows an engine, whatever it answers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

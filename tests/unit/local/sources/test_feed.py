@@ -1,7 +1,5 @@
 """What all sources share: complete lists, groups that fail alone, a start, and a silence."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

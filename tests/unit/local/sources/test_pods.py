@@ -1,7 +1,5 @@
 """Pods in the catalog: the mapping, and the source in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence

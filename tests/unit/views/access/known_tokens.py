@@ -1,7 +1,5 @@
 """Tokens as a catalog would publish them, without a catalog."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from rostra.common.model.access import ANONYMOUS_SECRET, ANONYMOUS_TOKEN, Link, Policy, Token, TokenGrants

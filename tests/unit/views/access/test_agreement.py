@@ -1,7 +1,5 @@
 """What a process does with the mode of access control in the Hello of a catalog."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any, cast
 

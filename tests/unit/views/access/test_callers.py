@@ -1,7 +1,5 @@
 """Tokens in an agent, with a catalog that can be unreachable."""
 
-from __future__ import annotations
-
 import asyncio
 
 import grpc

@@ -1,7 +1,5 @@
 """What tokens permit in this process: the recovery token, and the time without a server."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.access.levels import Level, Resource

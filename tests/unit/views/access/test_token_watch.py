@@ -1,7 +1,5 @@
 """The tokens of a hub, with a server whose every word the test decides."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

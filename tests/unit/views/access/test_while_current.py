@@ -1,7 +1,5 @@
 """A read never has a result of permissions that have ended, and their end does not disturb its task."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from types import SimpleNamespace

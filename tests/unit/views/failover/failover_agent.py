@@ -1,7 +1,5 @@
 """Drives a ``Failover`` on a clock that the test moves."""
 
-from __future__ import annotations
-
 import math
 import random
 

@@ -1,7 +1,5 @@
 """The decisions of ``Failover``, on a clock that the test moves. ``tests/simulation/fleet`` shows what they do to a large fleet."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """A small fleet is on the leader, and a large one shares the servers."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """From topics that are asked for to views that answer. Most tests have a server of version 0.2, for which the lists decide."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

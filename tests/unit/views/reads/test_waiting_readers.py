@@ -1,7 +1,5 @@
 """Many readers that are woken at once leave the loop to the stream while a barrier is late."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A hub that nobody uses is idle, and the first request ends that."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence

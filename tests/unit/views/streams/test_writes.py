@@ -1,7 +1,5 @@
 """Writes under way, without a stream."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.role_clients.messages import WriteResult

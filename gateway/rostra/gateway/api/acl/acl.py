@@ -4,8 +4,6 @@ These endpoints exist only if access control is on. ``request.tail`` is the rest
 in Consul, a rejected record gets a 500, because provisioning tools compare the status and the text.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Sequence
 from contextlib import nullcontext
 from functools import partial

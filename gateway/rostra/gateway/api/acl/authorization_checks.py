@@ -4,8 +4,6 @@ Consul's console uses ``/v1/internal/acl/authorize``. Only rostra has ``/v1/acl/
 up the permissions of that route, and has the catalog check each of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 

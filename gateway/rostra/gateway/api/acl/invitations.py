@@ -4,8 +4,6 @@ An *invitation* is a secret with which a new machine joins a secure cluster. It 
 is a DNS or gateway process that belongs to no node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated
 

@@ -3,8 +3,6 @@
 Every failed verification returns 403, so that it is not mistaken for a server bug. In Consul, most are 500, with the same texts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import Final

@@ -1,8 +1,6 @@
 """``/v1/acl/node``: the nodes that were admitted to a secure cluster (docs/guides/operate/members.md). Consul does not have these
 endpoints."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec import Struct, field

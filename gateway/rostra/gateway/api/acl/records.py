@@ -1,7 +1,5 @@
 """Converts ACL records to Consul's JSON (https://developer.hashicorp.com/consul/api-docs/acl), and formats and parses their timestamps."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """Parses the request bodies of ``/v1/acl`` into ACL records. Error statuses and texts are Consul's."""
 
-from __future__ import annotations
-
 from typing import Any, ClassVar, Final
 
 from msgspec import field
@@ -248,7 +246,7 @@ def _time(text: str) -> int:
         return 0
     try:
         time_ns = parse_time(text)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise HttpError(400, f'{_error_prefix("Token")}parsing time "{text}": must be in RFC 3339 format') from None
     return 0 if time_ns == _NO_TIME_NS else max(1, min(time_ns, MAX_NS))
 

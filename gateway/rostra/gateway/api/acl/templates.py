@@ -1,7 +1,5 @@
 """``/v1/acl/templated-policy``: https://developer.hashicorp.com/consul/api-docs/acl/templated-policies"""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ to no node.
 https://developer.hashicorp.com/consul/api-docs/agent
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, Final

@@ -3,8 +3,6 @@
 https://developer.hashicorp.com/consul/api-docs/connect/ca#list-ca-root-certificates
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence

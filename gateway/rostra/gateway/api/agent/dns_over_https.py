@@ -1,7 +1,5 @@
 """DNS over HTTPS (RFC 8484): the dns role's answers at ``/dns-query``, by GET and by POST."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 from collections.abc import Sequence
@@ -55,5 +53,5 @@ class DnsOverHttps(EndpointGroup):
 def _decode(text: str) -> bytes:
     try:
         return base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise HttpError(400, "Invalid parameter dns: must be base64url-encoded") from None

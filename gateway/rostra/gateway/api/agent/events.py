@@ -1,7 +1,5 @@
 """``/v1/event``: user events. https://developer.hashicorp.com/consul/api-docs/event"""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import uuid

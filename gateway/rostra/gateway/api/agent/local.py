@@ -1,7 +1,5 @@
 """The services and checks of this node in ``/v1/agent``. https://developer.hashicorp.com/consul/api-docs/agent/service and …/check"""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import random

@@ -4,8 +4,6 @@ In gossip, rostra members have role names of their own, so that a Consul agent d
 API expect Consul's role names and versions. Only this module translates them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -4,8 +4,6 @@ The JSON form has the metrics of the node's processes since their start, in Cons
 names.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """A generic handler for endpoints that write a single command to the catalog, such as ``PUT /v1/kv/{key}``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Generic, TypeVar
 

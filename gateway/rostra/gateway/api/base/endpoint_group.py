@@ -1,7 +1,5 @@
 """The base class for a group of related HTTP endpoints, with helpers for parsing requests and building responses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from msgspec import Struct, field

@@ -3,8 +3,6 @@
 Consul repeats its first result for days. Here each request goes to a server, and gets the last result only if no server responds.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import re

@@ -5,8 +5,6 @@ permissions on names that the guard cannot know are checked where the data is: i
 ``/v1/acl/explain`` shows both kinds.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Returns Consul's HTTP status for writes that the catalog rejects."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 from typing import TypeVar
 

@@ -3,8 +3,6 @@
 Requests for another datacenter go through the servers of this one, which forward them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 

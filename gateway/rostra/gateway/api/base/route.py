@@ -5,8 +5,6 @@ In a path that ends in ``{NAME}``, the name is the whole rest of the path, slash
 ``KeyReadTemplate`` one for reading keys directly from the catalog. Both can be cached for later requests.
 """
 
-from __future__ import annotations
-
 import enum
 import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The interfaces that the endpoints call: the views of this process, and the clients of ``rostra.common.role_clients``."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Protocol
 

@@ -5,8 +5,6 @@ Each endpoint parses a request and chooses a *lookup*, which names the topics th
 for views is selected by the catalog instead. https://developer.hashicorp.com/consul/api-docs/catalog and …/health
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final

@@ -1,8 +1,6 @@
 """Helpers for the fields of ``CheckDefinition`` that have the same name and value in Consul's API, so that they need not be listed in every
 struct."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from operator import attrgetter, itemgetter
 from typing import Any, TypeVar, cast

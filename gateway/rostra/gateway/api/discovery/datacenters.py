@@ -3,8 +3,6 @@
 https://developer.hashicorp.com/consul/api-docs/catalog#list-datacenters
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rostra.common.model.consistency import Contact

@@ -3,8 +3,6 @@
 Names such as ``service:NAME`` denote the topic of the view.
 """
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from rostra.common.model.catalog import Check, Node, Service, ServiceInstance, ServiceSummary

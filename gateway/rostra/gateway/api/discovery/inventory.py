@@ -4,8 +4,6 @@ https://developer.hashicorp.com/consul/api-docs/operator/usage. The second path 
 those that Consul 1.8.7 returns, plus ``Datacenter``.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext

@@ -4,8 +4,6 @@ Each function returns a ``Listing``: the records that the catalog must select, a
 call.
 """
 
-from __future__ import annotations
-
 from operator import attrgetter
 from typing import Final
 

@@ -7,8 +7,6 @@ for reads without conditions, and ``listing`` reads the same list without views.
 even if the response is unchanged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from functools import lru_cache, partial
 from typing import Final, TypeAlias

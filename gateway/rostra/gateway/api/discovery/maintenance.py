@@ -1,8 +1,6 @@
 """This is not a parameter of ``/v1/agent/maintenance``, because an older agent would ignore the parameter and put its own node into
 maintenance."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rostra.errors import Conflict, Timeout, Unavailable, UnknownOutcome, Unsupported

@@ -9,8 +9,6 @@ configuration file nests the object; they get a specific error. ``with_check_kin
 ``HTTP``.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Any, ClassVar, Final, TypeAlias
 
 from msgspec import Meta, field

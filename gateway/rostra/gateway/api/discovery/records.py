@@ -7,8 +7,6 @@ A list may have 100,000 records. For speed, the builders therefore pass argument
 share the maps of the domain values, which must not be changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, cast
 

@@ -1,7 +1,5 @@
 """Converts the bodies of registration requests (``payloads``) to domain values, with Consul's defaults and error texts."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

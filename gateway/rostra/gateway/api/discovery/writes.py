@@ -1,7 +1,5 @@
 """The writes of ``/v1/catalog``: https://developer.hashicorp.com/consul/api-docs/catalog#register-entity"""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

@@ -1,8 +1,6 @@
 """``/v1/kv-history`` lists and purges earlier versions of keys, and ``/v1/operator/kv-history`` manages the prefixes that keep them
 (docs/reference/key-history.md). Consul has no such endpoints."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Sequence
 from functools import partial
 from typing import Any, Final, TypeVar

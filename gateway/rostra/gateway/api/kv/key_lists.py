@@ -4,8 +4,6 @@ A list may be long. It arrives from the catalog in parts, and each is encoded an
 between. A short list is sent as an ordinary response with ``Content-Length``.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ their views, and joins them into the response. A ``Row`` is a record, the name o
 A server of version 0.2 sends a larger topic than the requested one (``for_older_server``). Each lookup therefore filters its rows itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 
 from rostra.common.model.keys import KeyValue, key_bytes

@@ -5,8 +5,6 @@ UTF-8. Consul redirects such a name to its *clean* form, without those segments,
 value. So only reads use the clean form here, and only if they find nothing under the name itself.
 """
 
-from __future__ import annotations
-
 from typing import Final
 from urllib.parse import unquote_to_bytes
 

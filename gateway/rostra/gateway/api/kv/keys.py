@@ -5,8 +5,6 @@ queries use the views, which hold only the watched keys. A ``KeyReadTemplate`` h
 response. A ``Read`` is a prepared read from views.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial

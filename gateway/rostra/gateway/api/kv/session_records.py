@@ -1,7 +1,5 @@
 """The JSON of sessions (https://developer.hashicorp.com/consul/api-docs/session#read-session)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec import UNSET, Struct, UnsetType, field

@@ -3,8 +3,6 @@
 Error statuses and texts are Consul's.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Any, ClassVar, Final

@@ -1,7 +1,5 @@
 """``/v1/session``. Reads are served from views (``watched``). https://developer.hashicorp.com/consul/api-docs/session"""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Parses the body of ``PUT /v1/txn``: https://developer.hashicorp.com/consul/api-docs/txn"""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from enum import Enum
 from typing import Annotated, ClassVar, NamedTuple, TypeVar

@@ -1,7 +1,5 @@
 """``/v1/txn``: https://developer.hashicorp.com/consul/api-docs/txn"""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import aclosing
 from typing import Final

@@ -3,8 +3,6 @@
 https://developer.hashicorp.com/consul/api-docs/session and …/kv
 """
 
-from __future__ import annotations
-
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.consistency import Contact
 from rostra.common.model.keys import rule_name

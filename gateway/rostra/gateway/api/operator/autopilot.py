@@ -4,8 +4,6 @@ https://developer.hashicorp.com/consul/api-docs/operator/autopilot. The settings
 ``RedundancyZoneTag`` and ``UpgradeVersionTag`` are stored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from functools import partial

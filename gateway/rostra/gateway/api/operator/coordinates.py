@@ -4,8 +4,6 @@ Consul's servers keep all coordinates in the catalog. Here gossip keeps those of
 ``/v1/coordinate/update`` (docs/design/gossip.md#coordinates). Those of another datacenter come from a server there.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

@@ -3,8 +3,6 @@
 As in Consul, an operation on a server applies to both gossip pools (LAN and WAN), and all errors are reported in one message.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence

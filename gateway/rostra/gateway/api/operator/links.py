@@ -4,8 +4,6 @@ A *link* lets one secure cluster read the nodes and services of another. It is *
 one that is read. The latter creates an *invitation*, a secret with which the reader adds the link.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

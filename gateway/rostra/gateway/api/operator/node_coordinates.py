@@ -1,7 +1,5 @@
 """Collects the network coordinates of all nodes from gossip and the catalog, and records when each last changed, for blocking queries."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """``/v1/operator/raft``: the servers in the Raft configuration. https://developer.hashicorp.com/consul/api-docs/operator/raft"""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final

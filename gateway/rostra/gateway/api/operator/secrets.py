@@ -6,8 +6,6 @@ Raft follower. An *invitation* is a secret with which a new machine joins. A *re
 inbound *link* is another cluster that may read this one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Sequence
 from functools import partial
 

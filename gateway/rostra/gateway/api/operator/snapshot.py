@@ -3,8 +3,6 @@
 Both directions are streams: the gateway never holds the whole file.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import aclosing
 from functools import partial

@@ -1,7 +1,5 @@
 """``/v1/status``: https://developer.hashicorp.com/consul/api-docs/status"""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

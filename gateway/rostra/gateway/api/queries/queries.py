@@ -1,7 +1,5 @@
 """``/v1/query``: prepared queries. https://developer.hashicorp.com/consul/api-docs/query"""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import nullcontext
 from functools import partial

@@ -1,8 +1,6 @@
 """The JSON of prepared queries and of their results (https://developer.hashicorp.com/consul/api-docs/query). Empty lists and maps are
 null, unless they were written as empty."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sized
 from typing import TypeVar
 

@@ -3,8 +3,6 @@
 This module checks only the shape of the JSON. The catalog validates the definition.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, ClassVar, Final, TypeAlias
 

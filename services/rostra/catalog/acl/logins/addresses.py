@@ -1,7 +1,5 @@
 """Parses and validates the URLs that a server may request during a login. The module performs no I/O."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from typing import Final, NamedTuple

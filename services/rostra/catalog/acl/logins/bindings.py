@@ -3,8 +3,6 @@
 The result is the *links* of the new token: its policies, roles, and service and node identities.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from rostra.catalog.store.access_tables import AccessTables

@@ -1,7 +1,5 @@
 """Sends one HTTP request to a system that verifies credentials. It honours ``HTTPS_PROXY``, ``HTTP_PROXY`` and ``NO_PROXY``."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import ssl
@@ -58,7 +56,7 @@ class FetchedPage(Struct, frozen=True):
             raise Unavailable(self.status_text)
         try:
             return json.decode(self.body, type=dict[str, Any])
-        except (DecodeError, UnicodeDecodeError, RecursionError):
+        except DecodeError, UnicodeDecodeError, RecursionError:
             raise Unavailable("the response is not a JSON object") from None
 
 

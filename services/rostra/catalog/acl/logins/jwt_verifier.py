@@ -1,7 +1,5 @@
 """Verifies the tokens of a ``jwt`` method, and the ID tokens of an ``oidc`` method, with configured or fetched keys."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 

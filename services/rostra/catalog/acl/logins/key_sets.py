@@ -1,7 +1,5 @@
 """Fetches and caches the public keys that the provider of a ``jwt`` or ``oidc`` method publishes, and refreshes them at a limited rate."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Sequence

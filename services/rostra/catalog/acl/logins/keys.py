@@ -1,7 +1,5 @@
 """Parses the public keys that verify JWT signatures, from PEM text or from a JWK Set (RFC 7517). The module performs no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
@@ -61,7 +59,7 @@ def read_public_key(text: str, setting: str) -> Key:
     try:
         is_certificate = b"BEGIN CERTIFICATE-" in pem
         key = x509.load_pem_x509_certificate(pem).public_key() if is_certificate else load_pem_public_key(pem)
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         key = None
     if not isinstance(key, PublicKey):
         problem = "data does not contain any valid RSA, ECDSA, or ED25519 public keys"

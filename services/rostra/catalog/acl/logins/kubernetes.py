@@ -3,8 +3,6 @@
 See https://kubernetes.io/docs/reference/kubernetes-api/authentication-resources/token-review-v1/.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from http import HTTPStatus
@@ -109,7 +107,7 @@ def _message(page: FetchedPage) -> str:
     """Returns the reason in a ``Status`` object, such as a permission that the reviewer lacks. Empty for any other response."""
     try:
         status = json.decode(page.body, type=dict[str, Any])
-    except (DecodeError, UnicodeDecodeError, RecursionError):
+    except DecodeError, UnicodeDecodeError, RecursionError:
         return ""
     return str(status.get("message") or "") if status.get("kind") == "Status" else ""
 

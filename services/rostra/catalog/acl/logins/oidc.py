@@ -2,8 +2,6 @@
 stores nothing between the two steps. The signed ``state`` parameter carries the login's data, including a random value from which the nonce
 and the PKCE verifier are derived. An ``Unreadable`` claim counts neither as present nor as absent in binding rules."""
 
-from __future__ import annotations
-
 import logging
 import secrets
 from collections.abc import Callable, Mapping, Sequence

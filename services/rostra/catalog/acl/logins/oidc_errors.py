@@ -1,7 +1,5 @@
 """Extracts the error from an OIDC provider's response, for safe display (RFC 6749, section 5.2, and RFC 6750, section 3). No I/O."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 from urllib.parse import unquote_plus

@@ -1,7 +1,5 @@
 """Sends a server's requests to an OpenID Connect provider: exchanges the code for tokens, and the access token for UserInfo."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from base64 import b64encode

@@ -4,8 +4,6 @@ Unauthenticated callers can start a login, and another server may finish it. Not
 the second request needs. It is signed with a key derived from the client secret, which all servers have.
 """
 
-from __future__ import annotations
-
 import hmac
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Mapping

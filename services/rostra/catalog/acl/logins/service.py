@@ -1,8 +1,6 @@
 """Performs logins for AclService: verifies credentials with an auth method, and applies its binding rules. The result is a token template
 with *links*: the policies, roles and identities that the rules grant."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncIterator, Callable, Hashable, Mapping, Sequence
 from contextlib import asynccontextmanager, nullcontext

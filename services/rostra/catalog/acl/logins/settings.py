@@ -3,8 +3,6 @@
 Durations may be strings like "10s". Numbers are nanoseconds, which is all that Consul accepts, so a plain ``10`` is almost zero.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 

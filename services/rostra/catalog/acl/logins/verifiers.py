@@ -1,7 +1,5 @@
 """Creates and caches a verifier for each auth method. Verifiers call other systems, so they are never used while applying the log."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from typing import Final, Protocol

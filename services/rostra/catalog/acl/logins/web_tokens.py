@@ -4,8 +4,6 @@ A token's validity period is computed as in Consul 1.8.7, also when claims are m
 error is a bug in rostra or a library, and says nothing about the token.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -108,7 +106,7 @@ def _verified_payload(token: str, key: Key, algorithm: str) -> bytes | None:
 def _decode(payload: bytes) -> Claims:
     try:
         return json.decode(payload, type=dict[str, Any])
-    except (DecodeError, UnicodeDecodeError, RecursionError):
+    except DecodeError, UnicodeDecodeError, RecursionError:
         raise PermissionDenied("error parsing token: the claims are not a JSON object") from None
 
 

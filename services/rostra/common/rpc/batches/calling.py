@@ -7,8 +7,6 @@ While no batch stream is open, the caller makes direct calls. So a failing conne
 calls, whose errors say whether they reached the server.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import math
@@ -174,7 +172,7 @@ class BatchStream:
                             waiting.set_result(result)
         except aio.AioRpcError as error:
             reason, is_offered = f"{LOST} (gRPC: {error.details()})", error.code() is not grpc.StatusCode.UNIMPLEMENTED
-        except (aio.UsageError, Unavailable):
+        except aio.UsageError, Unavailable:
             pass  # the channel is closed, or the responses cannot be read: direct calls will say so
         finally:
             self._is_open = False
@@ -207,7 +205,7 @@ class BatchStream:
                 await call.write(batch_pb2.CarryRequest(calls=calls, cancelled=cancelled))
                 if len(calls) < MAX_CALLS and len(self._unacknowledged) > MAX_UNACKNOWLEDGED:
                     await asyncio.sleep(min((clock() - self._unacknowledged[0][1]) / MAX_UNACKNOWLEDGED, MAX_PAUSE_S))
-        except (aio.AioRpcError, asyncio.InvalidStateError):
+        except aio.AioRpcError, asyncio.InvalidStateError:
             return  # the reader gets the reason
         call.cancel()
 

@@ -1,7 +1,5 @@
 """The size limits that both sides of a batch stream observe (``batch.proto``), and the calls that have priority."""
 
-from __future__ import annotations
-
 from typing import Final
 
 MAX_CALLS: Final = 64

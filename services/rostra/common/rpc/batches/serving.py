@@ -6,8 +6,6 @@ The results of ``URGENT`` methods (session renewals and heartbeats) overtake the
 one stream has at most ``MAX_OPEN`` in progress.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import secrets

@@ -4,8 +4,6 @@ A new server knows only the prefix of its log. So if the log already has running
 that is, seen it in the same gossip pool.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterable

@@ -6,8 +6,6 @@ servers with a lease count: the others are dead, or cannot do any work. A server
 not lead. If that lasts for ``DEBOUNCE_S``, it counts as *partitioned*.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -1,8 +1,6 @@
 """Tracks the other servers in this node's LAN gossip pool. The etcd backend uses this to detect partitions and servers of other
 clusters."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

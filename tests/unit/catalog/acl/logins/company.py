@@ -1,7 +1,5 @@
 """An OpenID Connect provider, and servers that trust it."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Keys, and JSON Web Tokens signed with them."""
 
-from __future__ import annotations
-
 import json
 import time
 from datetime import UTC, datetime, timedelta

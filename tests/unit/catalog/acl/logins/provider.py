@@ -1,7 +1,5 @@
 """A small HTTP server that stands for an identity provider or for the API server of Kubernetes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import ssl

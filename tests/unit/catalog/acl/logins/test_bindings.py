@@ -1,7 +1,5 @@
 """What binding rules grant to a verified identity."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.catalog.acl.logins.bindings import Binder

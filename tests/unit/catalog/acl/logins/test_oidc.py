@@ -1,7 +1,5 @@
 """Logins in a browser, with a provider that gives the responses that a real one does not give on demand."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from hashlib import sha256
 from typing import Any

@@ -1,7 +1,5 @@
 """Auth methods accept what Consul's users write, and what their providers do."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

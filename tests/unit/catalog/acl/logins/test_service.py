@@ -1,7 +1,5 @@
 """The limit that a server puts on the logins of one address."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -1,7 +1,5 @@
 """The configuration of auth methods."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

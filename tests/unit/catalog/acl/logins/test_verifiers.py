@@ -1,7 +1,5 @@
 """Verifiers with a provider of keys, and with the API server of Kubernetes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -1,7 +1,5 @@
 """JSON Web Tokens. ``tests/interop/gateway/test_logins_against_consul.py`` compares the claims with Consul."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import hmac

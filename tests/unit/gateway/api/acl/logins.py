@@ -1,7 +1,5 @@
 """A gateway with ACLs, and an auth method for it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """``/v1/acl``, as clients of Consul see it. ``tests/interop/gateway/test_acl_against_consul.py`` compares many more answers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator

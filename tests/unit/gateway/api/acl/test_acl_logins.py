@@ -1,7 +1,5 @@
 """Logins, explanations and templated policies, as clients see them."""
 
-from __future__ import annotations
-
 import json
 import time
 from typing import Any

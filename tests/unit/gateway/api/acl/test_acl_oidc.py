@@ -1,7 +1,5 @@
 """``/v1/acl/oidc``, as clients see it."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 from typing import Any
 

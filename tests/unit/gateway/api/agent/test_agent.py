@@ -1,7 +1,5 @@
 """The agent's endpoints: what they pass on, and what they say."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

@@ -1,7 +1,5 @@
 """What the gateway answers from gossip, with access control."""
 
-from __future__ import annotations
-
 import base64
 from typing import Any
 from unittest.mock import MagicMock

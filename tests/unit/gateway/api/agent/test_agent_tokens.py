@@ -1,7 +1,5 @@
 """``/v1/agent/token``: the body is read before the type."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """``/v1/connect/ca/roots``, from the files of a node."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import AsyncIterator

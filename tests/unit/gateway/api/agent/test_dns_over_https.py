@@ -1,7 +1,5 @@
 """RFC 8484 at ``/dns-query``."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

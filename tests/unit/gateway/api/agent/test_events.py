@@ -1,7 +1,5 @@
 """User events over HTTP: the responses, texts and indexes of Consul."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.model.events import Event

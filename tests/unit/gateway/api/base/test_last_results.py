@@ -1,7 +1,5 @@
 """``?cached`` on prepared queries and the list of datacenters, while no server answers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import contextmanager

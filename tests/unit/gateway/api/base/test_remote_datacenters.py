@@ -1,7 +1,5 @@
 """``?dc=``: another datacenter is read and written through views of it; one without a way there is Consul's error."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Catalog and health reads: fields, nulls, order, parameters. What a real Consul answers is compared in tests/interop/gateway."""
 
-from __future__ import annotations
-
 import pytest
 
 from rostra.common.model.catalog import Check, HealthStatus, Node, Registration, Service

@@ -1,7 +1,5 @@
 """``/v1/catalog/maintenance``."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

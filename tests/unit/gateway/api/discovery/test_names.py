@@ -1,7 +1,5 @@
 """Names may be anything: what is escaped in a path belongs to the name, also slashes and dots that a path could not have."""
 
-from __future__ import annotations
-
 import re
 from urllib.parse import quote
 

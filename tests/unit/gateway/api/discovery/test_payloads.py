@@ -1,7 +1,5 @@
 """Bodies as clients of any version send them: every field, empty or not, in any spelling, and what reads have shown."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

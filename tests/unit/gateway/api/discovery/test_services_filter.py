@@ -1,7 +1,5 @@
 """``/v1/catalog/services``: a filter applies to instances, and the tags listed are those of the instances it leaves."""
 
-from __future__ import annotations
-
 from urllib.parse import quote
 
 import pytest

@@ -1,7 +1,5 @@
 """Writes of the catalog: what is taken, what is refused and by which name, and that a refusal changes nothing."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Starts and completes blocking KV queries."""
 
-from __future__ import annotations
-
 import asyncio
 
 from tests.support.waiting import until

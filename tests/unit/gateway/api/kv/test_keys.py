@@ -1,7 +1,5 @@
 """``/v1/kv``, as clients of Consul see it."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import uuid

@@ -1,7 +1,5 @@
 """``/v1/session``, as clients of Consul see it."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """``/v1/txn``, as clients of Consul see it."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """``/v1/operator/autopilot``: shapes, changes and refusals, as Consul documents them."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

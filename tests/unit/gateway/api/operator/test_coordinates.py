@@ -1,7 +1,5 @@
 """Coordinates: stored for nodes without an agent, and watched."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Any

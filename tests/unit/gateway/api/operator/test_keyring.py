@@ -1,7 +1,5 @@
 """``/v1/operator/keyring``: both pools in lock-step, and Consul's texts."""
 
-from __future__ import annotations
-
 import base64
 from unittest.mock import AsyncMock, Mock
 

@@ -1,7 +1,5 @@
 """``/v1/operator/raft``: Consul's JSON and texts."""
 
-from __future__ import annotations
-
 import pytest
 
 from ...conftest import World

@@ -1,7 +1,5 @@
 """``/v1/operator/secrets`` changes only the agent's own datacenter, and names only servers that are known to be too old."""
 
-from __future__ import annotations
-
 from unittest.mock import patch
 
 import pytest

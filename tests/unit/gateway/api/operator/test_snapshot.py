@@ -1,7 +1,5 @@
 """``/v1/snapshot``: files of any length in both directions, and never held as a whole."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -1,7 +1,5 @@
 """``/v1/query``: from requests to calls of the client, and from its responses to Consul's."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 from unittest.mock import AsyncMock
