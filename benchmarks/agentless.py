@@ -14,7 +14,7 @@ import sys
 import tempfile
 import time
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Sequence
 from contextlib import contextmanager
 from ipaddress import IPv4Address
 from pathlib import Path
@@ -238,7 +238,7 @@ class Measurement:
         self._note("steady: leader's memory per instance", (memory_kb(leader) - self._empty_kb[leader]) / instances.count, "kB", 10)
 
     @contextmanager
-    def _phase(self, name: str) -> Iterator[None]:
+    def _phase(self, name: str) -> Generator[None]:
         cluster, instances = self._cluster, self._instances
         for server in cluster.servers:
             cluster.clock(server).start()
@@ -262,7 +262,7 @@ async def measure(cluster: Cluster, count: int) -> Results:
 
 
 @contextmanager
-def temporary_site(*flags: str) -> Iterator[Site]:
+def temporary_site(*flags: str) -> Generator[Site]:
     """Also raises the limit of open files, because each request that waits has a connection."""
     _, most_files = psutil.Process().rlimit(psutil.RLIMIT_NOFILE)
     psutil.Process().rlimit(psutil.RLIMIT_NOFILE, (most_files, most_files))

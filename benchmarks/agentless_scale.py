@@ -14,7 +14,7 @@ import statistics
 import sys
 import time
 import uuid
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager, closing
 from typing import Any, Final
 
@@ -235,7 +235,7 @@ class Phases:
         return sum(each.output.count(text) for each in self._cluster.servers)
 
     @asynccontextmanager
-    async def _phase(self, name: str, elections: int = 0) -> AsyncIterator[None]:
+    async def _phase(self, name: str, elections: int = 0) -> AsyncGenerator[None]:
         cluster, note, began = self._cluster, self.results.note, time.monotonic()
         leaders, snapshots = self._logged("entering leader state"), self._logged("snapshot saved")
         self._fleet.failed, self._fleet.lag_s = 0, 0.0

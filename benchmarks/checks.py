@@ -14,7 +14,7 @@ import subprocess
 import sys
 import time
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 from multiprocessing.connection import Connection
 
@@ -28,7 +28,7 @@ SETTLE_LIMIT_S = 60.0
 LIMIT_PERCENT = 25.0
 """Wanted of the agent itself."""
 
-Register = Callable[[int], dict[str, object]]
+type Register = Callable[[int], dict[str, object]]
 
 
 class Target(asyncio.Protocol):
@@ -60,7 +60,7 @@ def serve(ready: Connection, served: multiprocessing.sharedctypes.Synchronized[i
 
 
 @contextmanager
-def target() -> Iterator[tuple[int, multiprocessing.sharedctypes.Synchronized[int]]]:
+def target() -> Generator[tuple[int, multiprocessing.sharedctypes.Synchronized[int]]]:
     """Its port, and how many requests it has answered."""
     ours, theirs = multiprocessing.Pipe()
     served = multiprocessing.Value("i", 0, lock=False)

@@ -15,7 +15,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Coroutine, Iterator, Sequence
+from collections.abc import Callable, Coroutine, Generator, Iterator, Sequence
 from contextlib import contextmanager
 from multiprocessing import get_context
 from pathlib import Path
@@ -48,7 +48,7 @@ FAILOVER_S, AS_GOOD_AS_ETCD = 1.5, 1.0
 SNAPSHOT_BYTES = 100 * 1024 * 1024
 CHUNK_BYTES = 256 * 1024
 LOG_ENTRIES = 100_000
-Kind = Callable[[Path, int], Servers]
+type Kind = Callable[[Path, int], Servers]
 IDENTITY = Identity("benchmark", "benchmark", "dc1", "127.0.0.1", "127.0.0.1", server=False)
 
 
@@ -225,7 +225,7 @@ def processor_s(cluster: Servers) -> float:
 
 
 @contextmanager
-def clusters(kinds: Sequence[Kind], count: int) -> Iterator[list[Servers]]:
+def clusters(kinds: Sequence[Kind], count: int) -> Generator[list[Servers]]:
     with tempfile.TemporaryDirectory() as directory:
         made: list[Servers] = []
         try:

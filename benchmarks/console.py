@@ -12,7 +12,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -73,7 +73,7 @@ class Agent:
         return float(sum(self.process.cpu_times()[:2]))
 
     @contextmanager
-    def timed(self, longest_ms: list[float]) -> Iterator[None]:
+    def timed(self, longest_ms: list[float]) -> Generator[None]:
         """Adds the longest turn of the event loop within the block, and the longest full collection of garbage."""
         self.clock.start()
         yield
@@ -81,7 +81,7 @@ class Agent:
 
 
 @contextmanager
-def agent(directory: Path) -> Iterator[Agent]:
+def agent(directory: Path) -> Generator[Agent]:
     """A new server."""
     ports, clock = Ports.free(HOST), directory / "clock"
     command = [

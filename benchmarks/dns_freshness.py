@@ -15,7 +15,7 @@ import struct
 import sys
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
@@ -87,7 +87,7 @@ class Cluster:
 
 
 @contextmanager
-def running(name: str, program: Sequence[str], directory: Path) -> Iterator[Cluster]:
+def running(name: str, program: Sequence[str], directory: Path) -> Generator[Cluster]:
     ports = Ports.free()
     flags = ["-server", "-bootstrap-expect=3", "-retry-interval=1s", *(f"-retry-join={host}:{ports.serf_lan}" for host in HOSTS)]
     with ExitStack() as stack:

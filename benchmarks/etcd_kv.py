@@ -141,8 +141,8 @@ class EtcdStore:
         return metadata(self._tokens[number % data.TEAMS], "token")
 
 
-Store = RostraStore | EtcdStore
-Operation = Callable[[Store, grpc.aio.Channel], Awaitable[None]]
+type Store = RostraStore | EtcdStore
+type Operation = Callable[[Store, grpc.aio.Channel], Awaitable[None]]
 
 
 def benchmarks(stores: Sequence[Store]) -> Iterator[Benchmark]:

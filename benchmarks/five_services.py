@@ -7,7 +7,7 @@ import signal
 import statistics
 import sys
 import tempfile
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Generator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import partial
@@ -40,7 +40,7 @@ BUSY_ROUND_SIZE: Final = 1280
 MIXED_ROUNDS: Final = 3
 MIXED_S: Final = 12.0
 
-Figures = dict[tuple[str, str], list[list[float]]]
+type Figures = dict[tuple[str, str], list[list[float]]]
 """The samples of each contender, by name and unit."""
 
 
@@ -143,7 +143,7 @@ PARTS: Final[dict[str, tuple[Callable[[Sequence[Node]], Awaitable[Figures]], Seq
 
 
 @contextmanager
-def running(names: Sequence[str]) -> Iterator[list[Node]]:
+def running(names: Sequence[str]) -> Generator[list[Node]]:
     """Starts a new durable server for each contender. An unknown name is the path of another ``rostra`` command."""
     with tempfile.TemporaryDirectory() as directory, ExitStack() as stack, ThreadPoolExecutor() as pool:
         ours, consul = programs()

@@ -8,7 +8,7 @@ import itertools
 import json
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, nullcontext
 from dataclasses import dataclass, field
 from functools import partial
@@ -116,7 +116,7 @@ def turns(count: int, rounds: int = ROUNDS) -> Iterator[tuple[int, int]]:
 
 
 @asynccontextmanager
-async def watchers(side: Side, listener: Listener) -> AsyncIterator[None]:
+async def watchers(side: Side, listener: Listener) -> AsyncGenerator[None]:
     """The blocking queries of the mix. At the end, a change of each watched name answers them. Closing their connections is not enough:
     Consul keeps such queries for minutes, and the writes of later rows would pay for their responses."""
     traffic, starting, ending = side.traffic(), asyncio.Semaphore(CONNECTIONS), asyncio.Event()
@@ -137,7 +137,7 @@ async def watchers(side: Side, listener: Listener) -> AsyncIterator[None]:
 
 
 @asynccontextmanager
-async def changes(side: Side, listener: Listener) -> AsyncIterator[None]:
+async def changes(side: Side, listener: Listener) -> AsyncGenerator[None]:
     """The changes of the large service."""
     async with asyncio.TaskGroup() as group:
         task = group.create_task(_keep_changing(listener, side.traffic()))

@@ -21,7 +21,7 @@ LIMIT_S: Final = 60.0
 POLL_INTERVAL_S: Final = 0.01
 KEY: Final = 1
 
-Samples = list[list[float]]
+type Samples = list[list[float]]
 """A list for each fleet."""
 
 

@@ -8,7 +8,7 @@ import ssl
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -29,7 +29,7 @@ STAGE_S: Final = 300.0
 PORTS: Final = Ports(http=8500, dns=8600, grpc=8502, server=8300, serf_lan=8301, serf_wan=8302)
 HTTPS: Final = 8501
 
-Stages = Callable[[], Iterator[tuple[str, Iterator[Http]]]]
+type Stages = Callable[[], Iterator[tuple[str, Iterator[Http]]]]
 
 
 @dataclass(frozen=True)
@@ -84,7 +84,9 @@ def process_cpu_s(pid: int) -> float:
 
 
 @contextmanager
-def running_fleet(program: Program, directory: Path, network: str, stages: Stages = data.stages, *, access: bool = True) -> Iterator[Fleet]:
+def running_fleet(
+    program: Program, directory: Path, network: str, stages: Stages = data.stages, *, access: bool = True
+) -> Generator[Fleet]:
     """The agents have the addresses ``network.N``. A directory that was filled before is used as it is."""
     filled = directory / "filled"
     if not filled.exists():

@@ -4,7 +4,7 @@ import asyncio
 import gzip
 import ssl
 import struct
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from typing import Final, NamedTuple
@@ -31,7 +31,7 @@ class Dns(NamedTuple):
     addresses: frozenset[bytes]
 
 
-Request = Http | Dns
+type Request = Http | Dns
 
 
 @dataclass(frozen=True)
@@ -179,7 +179,7 @@ class Sender:
 
 
 @asynccontextmanager
-async def senders(listener: Listener, count: int) -> AsyncIterator[list[Sender]]:
+async def senders(listener: Listener, count: int) -> AsyncGenerator[list[Sender]]:
     async with AsyncExitStack() as stack:
         opened = []
         for _ in range(count):

@@ -144,7 +144,7 @@ class Traffic:
         return self.rng.choices(_KINDS, cum_weights=_SUMS)[0](self)
 
 
-Draw = Callable[[Traffic], Request]
+type Draw = Callable[[Traffic], Request]
 
 MIX: Final[dict[Draw, int]] = {
     Traffic.dns: 40,

@@ -33,7 +33,7 @@ from tests.support.waiting import until
 LIMIT_S = 60.0
 THIRD = 4 / 3
 
-Samples = dict[str, list[float]]
+type Samples = dict[str, list[float]]
 
 
 async def took(condition: Callable[[], Any]) -> float:

@@ -19,7 +19,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -159,7 +159,7 @@ def free_port() -> int:
 
 
 @contextmanager
-def running(command: Sequence[str], port: int, *, talks: bool = False) -> Iterator[subprocess.Popen[str]]:
+def running(command: Sequence[str], port: int, *, talks: bool = False) -> Generator[subprocess.Popen[str]]:
     """Starts the command, waits until it takes streams on the port, and ends it. ``talks``: what it prints is read."""
     output = subprocess.PIPE if talks else subprocess.DEVNULL
     process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=output, stderr=subprocess.DEVNULL, text=True)

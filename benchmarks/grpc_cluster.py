@@ -5,7 +5,7 @@ import itertools
 import json
 import random
 import subprocess
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncGenerator, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Final
 
@@ -76,7 +76,7 @@ async def https_connections(stack: AsyncExitStack, side: Side, host: str, count:
 
 
 @asynccontextmanager
-async def running_replica(fleet: Fleet, role: str) -> AsyncIterator[Agent]:
+async def running_replica(fleet: Fleet, role: str) -> AsyncGenerator[Agent]:
     """Runs a new ``dns`` or ``gateway`` replica with the credentials of a client agent, and waits until it is ready."""
     servers = [agent.host for agent in fleet.agents[:SERVERS]]
     host = f"{servers[0].rpartition('.')[0]}.{fleet.program.hosts + REPLICA}"

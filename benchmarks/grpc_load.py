@@ -4,7 +4,7 @@ import asyncio
 import statistics
 import time
 import uuid
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
@@ -24,9 +24,9 @@ WATCHERS: Final = 400
 
 _max_rounds = ROUNDS
 
-Client = Callable[[], Awaitable[object]]
+type Client = Callable[[], Awaitable[object]]
 """Sends one request on its own connection, and checks the response."""
-Metadata = tuple[tuple[str, str], ...]
+type Metadata = tuple[tuple[str, str], ...]
 
 
 class Benchmark(NamedTuple):
@@ -44,7 +44,7 @@ class Cost(NamedTuple):
     elapsed_s: float
 
 
-Sampler = Callable[[], Awaitable[Cost]]
+type Sampler = Callable[[], Awaitable[Cost]]
 """Takes one sample, and returns the cost per operation."""
 
 
@@ -166,7 +166,7 @@ def new_marker() -> str:
 @asynccontextmanager
 async def watching(
     streams: Sequence[AsyncIterator[bytes]], write: Callable[[str], Awaitable[object]]
-) -> AsyncIterator[Callable[[], Awaitable[None]]]:
+) -> AsyncGenerator[Callable[[], Awaitable[None]]]:
     """Reads all streams. Yields a function that writes a new marker, and waits until every stream has delivered it.
 
     Each stream must start with a message that confirms the watch. A stream that fails or ends fails the block.

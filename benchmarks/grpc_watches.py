@@ -26,7 +26,7 @@ CAPACITY: Final = 5000
 STREAMS_PER_CONNECTION: Final = 10
 """In the capacity benchmark only. gRPC connections may use 15 % of an agent's open file limit."""
 
-Watch = Callable[..., Awaitable[Callable[[], Awaitable[None]]]]
+type Watch = Callable[..., Awaitable[Callable[[], Awaitable[None]]]]
 
 
 def benchmarks(sides: Sequence[Side], *, is_trial: bool) -> Iterator[Benchmark]:

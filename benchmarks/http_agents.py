@@ -9,7 +9,7 @@ import json
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -70,7 +70,7 @@ class Agent:
 
 
 @contextmanager
-def started(program: Program, number: int, flags: Sequence[str]) -> Iterator[Agent]:
+def started(program: Program, number: int, flags: Sequence[str]) -> Generator[Agent]:
     """One agent, until the end of the block."""
     host = f"127.0.0.{program.hosts + number}"
     with running_consul(*flags, node=f"{program.name}-{number}", host=host, ready=None, program=program.command) as agent:
@@ -83,7 +83,7 @@ def wait_until_ready(agent: Agent) -> None:
 
 
 @contextmanager
-def dev_agent(program: Program) -> Iterator[Agent]:
+def dev_agent(program: Program) -> Generator[Agent]:
     """One server for development, which keeps nothing."""
     with started(program, 0, ["-dev", "-log-level", "err", "-hcl", NO_CONNECTION_LIMIT]) as agent:
         wait_until_ready(agent)

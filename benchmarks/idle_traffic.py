@@ -10,7 +10,7 @@ import shutil
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Final
@@ -56,7 +56,7 @@ class Cluster:
 
 
 @contextmanager
-def started(program: Program) -> Iterator[Cluster]:
+def started(program: Program) -> Generator[Cluster]:
     """Runs a cluster in which each agent has been used once."""
     with tempfile.TemporaryDirectory() as directory, Lan([*SERVERS, *CLIENTS]).running() as lan, ExitStack() as stack:
         agents = {}

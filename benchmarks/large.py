@@ -21,7 +21,7 @@ from rows import Row, cost_row
 REST_S: Final = 10.0
 ROUNDS: Final = 3
 
-Step = Callable[[], Iterator[Row]]
+type Step = Callable[[], Iterator[Row]]
 
 
 class Large:

@@ -4,7 +4,7 @@ import asyncio
 import base64
 import random
 import time
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
@@ -24,7 +24,7 @@ PAUSE_S: Final = 0.05
 """Between a response and the next small request of the same kind to the same server."""
 FAILURES: Final = (WrongResponse, OSError, grpc.RpcError)
 
-Draw = Callable[[Size, random.Random], Request]
+type Draw = Callable[[Size, random.Random], Request]
 
 
 class List(NamedTuple):
@@ -129,7 +129,7 @@ class Tally:
 
 
 @asynccontextmanager
-async def steady_requests(servers: Sequence[Server], size: Size, draws: Sequence[Draw]) -> AsyncIterator[Tally]:
+async def steady_requests(servers: Sequence[Server], size: Size, draws: Sequence[Draw]) -> AsyncGenerator[Tally]:
     """Sends each kind of request to each server, again and again. The end of the block waits for the open ones."""
     tally, chance, has_ended = Tally(), random.Random(1), asyncio.Event()
 

@@ -4,7 +4,7 @@ import asyncio
 import shutil
 import ssl
 import time
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, asynccontextmanager
 from dataclasses import dataclass
@@ -162,7 +162,7 @@ class Server:
         raise TimeoutError(f"{self._node} does not come to rest")
 
     @asynccontextmanager
-    async def measured(self) -> AsyncIterator[Cost]:
+    async def measured(self) -> AsyncGenerator[Cost]:
         """The cost is filled in at the end of the block."""
         if self.is_ours:
             await asyncio.to_thread(self.clock.start)

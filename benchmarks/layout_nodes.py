@@ -2,7 +2,7 @@
 
 import ssl
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -41,7 +41,7 @@ class Node:
 
 
 @contextmanager
-def running_node(program: Program, layout: str, directory: Path, network: str) -> Iterator[Node]:
+def running_node(program: Program, layout: str, directory: Path, network: str) -> Generator[Node]:
     """Consul has one process in each layout, and a client agent in place of the replica."""
     server, edge = (f"{network}.{program.hosts + number}" for number in range(2))
     is_consul = program.name == "consul"

@@ -134,7 +134,7 @@ class Simulation:
         for _ in range(ROUNDS):
             began, before = time.monotonic(), self._processor_s()
             time.sleep(seconds / ROUNDS)
-            samples.append([used_s / (time.monotonic() - began) for used_s in map(float.__sub__, self._processor_s(), before)])
+            samples.append([used_s / (time.monotonic() - began) for used_s in map(float.__sub__, self._processor_s(), before, strict=True)])
         return samples
 
     def busiest(self, seconds: float) -> list[float]:

@@ -22,7 +22,7 @@ from grpc_load import Benchmark, Cost, Meter, alternate, cpu_us, expect, new_mar
 
 ROUNDS: Final = 3
 
-Query = Callable[[Resolver, Iterator[int]], Awaitable[None]]
+type Query = Callable[[Resolver, Iterator[int]], Awaitable[None]]
 
 
 def benchmarks(sides: Sequence[Side]) -> Iterator[Benchmark]:

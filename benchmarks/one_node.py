@@ -16,7 +16,7 @@ import tempfile
 import time
 import urllib.error
 import urllib.request
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -69,7 +69,7 @@ def answered(url: str) -> bool:
 
 
 @contextmanager
-def agent(commands: Sequence[Sequence[str]], http_port: int) -> Iterator[Running]:
+def agent(commands: Sequence[Sequence[str]], http_port: int) -> Generator[Running]:
     """Starts the commands, waits for the first response of ``/v1/catalog/nodes``, and ends them."""
     url = f"http://127.0.0.1:{http_port}/v1/catalog/nodes"
     begin = time.perf_counter()

@@ -17,7 +17,7 @@ import sys
 import tempfile
 import time
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -162,7 +162,7 @@ def transaction(number: int) -> Http:
 
 
 @contextmanager
-def gateway_replica(fleet: Fleet, directory: Path) -> Iterator[Listener]:
+def gateway_replica(fleet: Fleet, directory: Path) -> Generator[Listener]:
     of_client = agent_settings(directory, 3, [], access=False)
     file = directory / "replica.json"
     file.write_text(json.dumps({key: value for key, value in of_client.items() if key.startswith(("verify", "log", "ca", "cert", "key"))}))

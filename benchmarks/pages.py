@@ -63,7 +63,7 @@ class Part(msgspec.Struct):
         self.rows = list({each.name: each for each in (*self.rows, row)}.values())
 
 
-Report = dict[str, Part]
+type Report = dict[str, Part]
 """Has every part, by its name."""
 
 

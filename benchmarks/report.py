@@ -15,7 +15,7 @@ import sys
 import tempfile
 import time
 import traceback
-from collections.abc import Callable, Coroutine, Iterator, Sequence
+from collections.abc import Callable, Coroutine, Generator, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
@@ -82,7 +82,7 @@ class Run:
         print(f"{time.monotonic() - self.began:4.0f} s  {text}", flush=True)
 
     @contextmanager
-    def attempt(self, what: str) -> Iterator[None]:
+    def attempt(self, what: str) -> Generator[None]:
         """Notes a failure of the block, and goes on."""
         self.part.problems.pop(what, None)
         try:

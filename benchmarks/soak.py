@@ -26,7 +26,7 @@ import tempfile
 import time
 import uuid
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Generator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from functools import partial
 from ipaddress import IPv4Network
@@ -261,7 +261,7 @@ def start(directory: Path, node: str, join: Ports, *flags: str, ports: Ports | N
 
 
 @contextmanager
-def gateway_replica(server: Ports) -> Iterator[Agent]:
+def gateway_replica(server: Ports) -> Generator[Agent]:
     ports = Ports.free()
     settings = f'agentless {{ client_address = "X-Forwarded-For" }} acl {{ enabled = true tokens {{ agent = "{MANAGEMENT}" }} }}'
     flags = [f"-servers=127.0.0.1:{server.server}", f"-http-port={ports.http}", "-grpc-port=-1", "-log-level=warn", f"-hcl={settings}"]
@@ -275,7 +275,7 @@ def gateway_replica(server: Ports) -> Iterator[Agent]:
 
 
 @contextmanager
-def cluster(directory: Path) -> Iterator[list[Agent]]:
+def cluster(directory: Path) -> Generator[list[Agent]]:
     """The servers, the replica, and last the client."""
     ports = [Ports.free() for _ in range(3)]
     with ExitStack() as stack:

@@ -2,7 +2,7 @@
 
 import signal
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -56,7 +56,7 @@ def build(version: str) -> str:
 
 
 @contextmanager
-def applications(class_path: str, host: str, token: str, directory: Path) -> Iterator[Sequence[Application]]:
+def applications(class_path: str, host: str, token: str, directory: Path) -> Generator[Sequence[Application]]:
     """Yields the caller, followed by the instances. They are not started yet, and use the agent at ``host``."""
     directory.mkdir()
     with ExitStack() as stack:

@@ -3,7 +3,7 @@
 import json
 import signal
 import subprocess
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Generator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -109,7 +109,7 @@ class Cluster:
 
 
 @contextmanager
-def running_cluster(command: Sequence[str], layout: str, directory: Path, network: str, raft_multiplier: int) -> Iterator[Cluster]:
+def running_cluster(command: Sequence[str], layout: str, directory: Path, network: str, raft_multiplier: int) -> Generator[Cluster]:
     """Runs rostra or Consul on the addresses ``network.1`` to ``network.4``."""
     hosts = [f"{network}.{number + 1}" for number in range(4)]
     make_certificates(directory)

@@ -190,7 +190,7 @@ async def compare(target: str, clusters: Sequence[Cluster], commits: Sequence[st
         base, *others = ([each[field] for each in own] for own in samples)
         row = partial(rows.Row, name=f"{target}: {figure}", unit="ms", peers=base, peer=commits[0], more_is_better=False)
         found += (beside := [row(ours=own) for own in others])
-        ratios = (statistics.geometric_mean(map(operator.truediv, own, base)) for own in others)
+        ratios = (statistics.geometric_mean(map(operator.truediv, own, base, strict=False)) for own in others)
         print(f"{beside[0].name:32} {statistics.median(base):6.1f} ms", *(f"{ratio:8.2f}" for ratio in ratios), flush=True)
     return found
 

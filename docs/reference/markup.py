@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-Page = Iterator[str]
+type Page = Iterator[str]
 """The blocks of a page: headings, paragraphs and tables."""
 
 

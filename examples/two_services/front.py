@@ -3,7 +3,7 @@
 uvicorn front:app --port 8000
 """
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from typing import Annotated
 
@@ -15,7 +15,7 @@ from rostra.client.serving.asgi import registered
 
 
 @asynccontextmanager
-async def lifespan(app: FastAPI) -> AsyncIterator[dict[str, httpx.AsyncClient]]:
+async def lifespan(app: FastAPI) -> AsyncGenerator[dict[str, httpx.AsyncClient]]:
     async with httpx.AsyncClient(transport=AsyncTransport(), timeout=15) as http:
         yield {"http": http}
 

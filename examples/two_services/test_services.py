@@ -15,7 +15,7 @@ from fastapi.testclient import TestClient
 
 from rostra.testing import Agent
 
-StartShop = Callable[[], subprocess.Popen[bytes]]
+type StartShop = Callable[[], subprocess.Popen[bytes]]
 
 
 @pytest.fixture

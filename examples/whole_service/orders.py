@@ -7,7 +7,7 @@ import asyncio
 import logging
 import os
 import socket
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 
 import httpx
@@ -44,7 +44,7 @@ async def campaign(client: Client) -> None:
 
 
 @asynccontextmanager
-async def lifespan(app: FastAPI) -> AsyncIterator[dict[str, object]]:
+async def lifespan(app: FastAPI) -> AsyncGenerator[dict[str, object]]:
     async with Client() as client, httpx.AsyncClient(transport=AsyncTransport()) as http:
         campaigning = asyncio.create_task(campaign(client))
         yield {"client": client, "http": http}

@@ -2,7 +2,7 @@
 
 import os
 import shutil
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Sequence
 from contextlib import contextmanager
 
 from playwright.sync_api import Browser, sync_playwright
@@ -22,7 +22,7 @@ def find_browser() -> str | None:
 
 
 @contextmanager
-def chromium(program: str, *hosts: str, names: Sequence[str] = ()) -> Iterator[Browser]:
+def chromium(program: str, *hosts: str, names: Sequence[str] = ()) -> Generator[Browser]:
     """A browser with a new profile, for which no names and addresses exist but ``hosts``, and ``names`` for the first of them."""
     rules = ", ".join([*(f"MAP {name} {hosts[0]}" for name in names), "MAP * ~NOTFOUND", *(f"EXCLUDE {host}" for host in hosts)])
     with sync_playwright() as playwright:

@@ -1,6 +1,6 @@
 """``visitor``: a browser's new tab on the console of a real agent. Any complaint of the browser fails the test at its end."""
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 
@@ -65,7 +65,7 @@ def tabs(browser: Browser) -> Iterator[BrowserContext]:
 
 
 @contextmanager
-def visiting(tabs: BrowserContext, address: str, path: str = "/ui/", scheme: str = "http") -> Iterator[Visitor]:
+def visiting(tabs: BrowserContext, address: str, path: str = "/ui/", scheme: str = "http") -> Generator[Visitor]:
     """A new tab on the console of the agent at ``HOST:PORT``, with nothing in its session storage."""
     with closing(tabs.new_page()) as page:
         found = Visitor(page, f"{scheme}://{address}{path}")

@@ -8,7 +8,7 @@ from playwright.sync_api import expect
 from ..process.harness.deployment import Deployment
 from .visitor import Visitor
 
-Hold = Callable[..., str]
+type Hold = Callable[..., str]
 
 
 @pytest.fixture

@@ -3,7 +3,7 @@
 import json
 import threading
 import uuid
-from collections.abc import Iterator
+from collections.abc import Generator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Final
@@ -116,7 +116,7 @@ def _lose_a_volume(operator: Operator) -> None:
 
 
 @contextmanager
-def _writing(operator: Operator) -> Iterator[None]:
+def _writing(operator: Operator) -> Generator[None]:
     """Writes new keys through a client agent, and through the Service under its name. No write is repeated, and none may fail."""
     node, is_over, prefix = operator.cluster.nodes[1], threading.Event(), uuid.uuid4()
     token = operator.shell(". secrets/admin.env; echo $CONSUL_HTTP_TOKEN")

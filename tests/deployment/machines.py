@@ -3,7 +3,7 @@
 import platform
 import subprocess
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -48,7 +48,7 @@ def debian() -> Path:
 
 
 @contextmanager
-def booted(directory: Path, shared: Path) -> Iterator[Machine]:
+def booted(directory: Path, shared: Path) -> Generator[Machine]:
     """Runs a machine with the name of the new ``directory``."""
     directory.mkdir()
     with _control_group() as group, subprocess.Popen([*BOOT, debian(), directory, group, shared], stdin=subprocess.DEVNULL) as process:
@@ -78,7 +78,7 @@ def link(*machines: Machine) -> None:
 
 
 @contextmanager
-def _control_group() -> Iterator[Path]:
+def _control_group() -> Generator[Path]:
     """A temporary control group below that of the test. systemd does not start without one that it may write to."""
     mounts = [mount.mountpoint for mount in psutil.disk_partitions(all=True) if mount.fstype == "cgroup2" and mount.opts.startswith("rw")]
     if not mounts:

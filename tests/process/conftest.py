@@ -87,7 +87,7 @@ def _is(deployment: Deployment, before: tuple[object, ...]) -> bool:
     return True
 
 
-Start = Callable[..., Deployment]
+type Start = Callable[..., Deployment]
 
 
 @pytest.fixture

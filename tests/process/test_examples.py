@@ -38,7 +38,7 @@ def run(name: str, directory: Path, *arguments: str) -> list[str]:
     return done.stdout.splitlines()
 
 
-Watch = Callable[..., Running]
+type Watch = Callable[..., Running]
 
 
 @pytest.fixture

@@ -1,7 +1,7 @@
 """Without a leader, every request that needs one is held for ``performance.rpc_hold_timeout``, and then fails with Consul's text."""
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -35,7 +35,7 @@ NEED_A_LEADER = {
 
 
 @contextmanager
-def lonely(directory: Path, node: str, hold: str) -> Iterator[Deployment]:
+def lonely(directory: Path, node: str, hold: str) -> Generator[Deployment]:
     """A server that waits for a second one."""
     hold_flag = f'-hcl=performance {{ rpc_hold_timeout = "{hold}" }}'
     agent = durable_agent(directory / node, "-bootstrap=false", "-bootstrap-expect=2", hold_flag, node=node)

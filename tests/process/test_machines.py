@@ -9,7 +9,7 @@ import socket
 import stat
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
@@ -104,7 +104,7 @@ def test_sigusr1_writes_the_metrics(start_dev: Start) -> None:
 
 
 @contextmanager
-def started_with(directory: Path, before: str, *flags: str) -> Iterator[Deployment]:
+def started_with(directory: Path, before: str, *flags: str) -> Generator[Deployment]:
     """A dev agent that a shell starts after ``before``."""
     agent = dev_agent(directory / "node", *flags)
     agent.program = Program(["sh", "-c", f'{before}; exec "$0" "$@"', *agent.program.command], agent.program.environment)

@@ -2,7 +2,7 @@
 
 import socket
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -36,7 +36,7 @@ def program() -> Program:
 
 
 @contextmanager
-def taken(port: int, kind: socket.SocketKind) -> Iterator[None]:
+def taken(port: int, kind: socket.SocketKind) -> Generator[None]:
     """Somebody else has this port."""
     with socket.socket(socket.AF_INET, kind) as other:
         other.bind((HOST, port))

@@ -7,7 +7,7 @@ import signal
 import socket
 import threading
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -72,7 +72,7 @@ def replace(node: Deployment, role: str) -> None:
 
 
 @contextmanager
-def requests_of(node: Deployment, *, grpc_retries: bool) -> Iterator[Mapping[str, Callable[[], object]]]:
+def requests_of(node: Deployment, *, grpc_retries: bool) -> Generator[Mapping[str, Callable[[], object]]]:
     """Each function sends requests of one kind, and raises if one fails."""
     options = documented_retry_options() if grpc_retries else []
     api = Api(node.http_address)
@@ -111,7 +111,7 @@ def requests_of(node: Deployment, *, grpc_retries: bool) -> Iterator[Mapping[str
 
 
 @contextmanager
-def traffic(requests: Mapping[str, Callable[[], object]]) -> Iterator[None]:
+def traffic(requests: Mapping[str, Callable[[], object]]) -> Generator[None]:
     """Repeats each kind in a thread. Each has succeeded before the block, and once more after it."""
     done, failures, ended = Counter[str](), list[str](), threading.Event()
 

@@ -2,7 +2,7 @@
 
 import json
 import socket
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -25,7 +25,7 @@ pytestmark = pytest.mark.process
 
 
 @contextmanager
-def default_node(directory: Path) -> Iterator[tuple[Machine, str]]:
+def default_node(directory: Path) -> Generator[tuple[Machine, str]]:
     """Yields a server with the default ports on an address of its own, and the URL of its readiness probe."""
     host = "127.84.{}.{}".format(*divmod(free_port(), 256))
     with Site(directory, ports=DEFAULT_PORTS) as site:

@@ -22,7 +22,7 @@ from .harness.running import Running
 pytestmark = pytest.mark.process
 
 START_S = 60.0
-Up = Callable[[Ports], tuple[Running, dict[str, int]]]
+type Up = Callable[[Ports], tuple[Running, dict[str, int]]]
 
 
 @pytest.fixture

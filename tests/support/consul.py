@@ -2,7 +2,7 @@
 
 import subprocess
 import tempfile
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Generator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any, Final
@@ -65,7 +65,7 @@ def running_consul(
     token: str = "",
     ready: Callable[[Agent], object] | None = is_registered,
     program: Sequence[str] = CONSUL,
-) -> Iterator[Agent]:
+) -> Generator[Agent]:
     """Runs ``consul agent`` until the end of the block, and waits until it is ``ready``. ``Agent.get`` sends ``token``."""
     ports = ports or Ports.free(host)
     command = agent_command(*flags, node=node, host=host, ports=ports, program=program)

@@ -8,7 +8,7 @@ import os
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Generator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -96,7 +96,7 @@ def fill_in(page: Any, user: str) -> None:
 @contextmanager
 def running_provider(
     redirect_uris: Sequence[str], users: Mapping[str, Mapping[str, Any]] = USERS, *, host: str = "127.0.0.1", user_info_only: bool = False
-) -> Iterator[Provider]:
+) -> Generator[Provider]:
     """Runs the provider until the end of the block, or skips the test. ``user_info_only``: ID tokens lack ``email`` and ``groups``."""
     if not shutil.which("node") or not (DIRECTORY / "node_modules/oidc-provider").is_dir():
         pytest.skip("needs Node.js and oidc-provider: run tests/interop/oidc/install")

@@ -3,7 +3,7 @@
 import os
 import signal
 import subprocess
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Generator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -11,7 +11,7 @@ from pathlib import Path
 @contextmanager
 def process_group(
     command: Sequence[str | Path], variables: Mapping[str, str], descriptors: Sequence[int] = ()
-) -> Iterator[subprocess.Popen[bytes]]:
+) -> Generator[subprocess.Popen[bytes]]:
     """Starts a command in a process group of its own, and kills that group after the block."""
     environment = {**os.environ, **variables}
     with subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, pass_fds=descriptors, start_new_session=True) as leader:

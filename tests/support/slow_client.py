@@ -3,7 +3,7 @@
 import asyncio
 import socket
 import ssl
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
@@ -37,7 +37,7 @@ class SlowClient:
 
 
 @asynccontextmanager
-async def slow_client(address: str, *, tls: bool = False) -> AsyncIterator[SlowClient]:
+async def slow_client(address: str, *, tls: bool = False) -> AsyncGenerator[SlowClient]:
     """Connects to ``HOST:PORT`` or ``unix://PATH``."""
     is_unix = address.startswith("unix://")
     host, _, port = address.rpartition(":")

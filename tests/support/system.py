@@ -9,7 +9,6 @@ import struct
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeAlias
 
 LISTEN = "0A"
 _FAMILY = {1: socket.AF_INET, 4: socket.AF_INET6}
@@ -75,7 +74,7 @@ def files_below(directory: Path) -> set[str]:
     return {str(path.relative_to(directory)) for path in directory.rglob("*")}
 
 
-Ends: TypeAlias = tuple[tuple[str, int], tuple[str, int]]
+type Ends = tuple[tuple[str, int], tuple[str, int]]
 """Of a connection, as its owner has them: local and remote."""
 
 _PLAIN, _MAPPED = 8, 32

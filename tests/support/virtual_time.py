@@ -10,17 +10,14 @@ These clocks govern time slices too: a slice ends only if the test's time passes
 import asyncio
 import selectors
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from collections.abc import Awaitable, Callable, Coroutine, Generator
 from concurrent.futures import Executor
 from contextlib import contextmanager
 from functools import partial, wraps
-from typing import Any, Final, TypeVar, TypeVarTuple
+from typing import Any, Final
 
 from rostra.common.files import disk_threads
 from rostra.common.loop import time_slices
-
-Result = TypeVar("Result")
-Arguments = TypeVarTuple("Arguments")
 
 START_S: Final = 1000.0
 """The first time of a virtual loop. Not 0, which code may use for "never"."""
@@ -54,7 +51,9 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     def time(self) -> float:
         return self._virtual.now
 
-    def run_in_executor(self, executor: Executor | None, func: Callable[[*Arguments], Result], *args: *Arguments) -> asyncio.Future[Result]:
+    def run_in_executor[*Arguments, Result](
+        self, executor: Executor | None, func: Callable[[*Arguments], Result], *args: *Arguments
+    ) -> asyncio.Future[Result]:
         """Does work on files at once, because the clock would run ahead of a thread."""
         if executor is not disk_threads.THREADS:
             return super().run_in_executor(executor, func, *args)
@@ -87,7 +86,7 @@ vars(time_slices).update(
 )
 
 
-def run(main: Coroutine[Any, Any, Result]) -> Result:
+def run[Result](main: Coroutine[Any, Any, Result]) -> Result:
     """As ``asyncio.run``."""
     with asyncio.Runner(loop_factory=VirtualLoop) as runner:
         return runner.run(main)
@@ -112,7 +111,7 @@ def never_stand_still() -> None:
 
 
 @contextmanager
-def slow_turns(turn_s: float) -> Iterator[None]:
+def slow_turns(turn_s: float) -> Generator[None]:
     """Makes each turn of the running virtual loop take this time, as in a process that has too much to do."""
     loop = asyncio.get_running_loop()
     assert isinstance(loop, VirtualLoop)
@@ -124,7 +123,7 @@ def slow_turns(turn_s: float) -> Iterator[None]:
 
 
 @contextmanager
-def stopped_clock() -> Iterator[Callable[[float], None]]:
+def stopped_clock() -> Generator[Callable[[float], None]]:
     """Stops the clock of the running loop, and yields a function that moves it. Work that ends in the block has waited for no timer."""
     loop = asyncio.get_running_loop()
     if loop in _stopped:
@@ -156,7 +155,7 @@ async def skip(seconds: float) -> None:
                 await asyncio.sleep(0)
 
 
-async def pending_for(seconds: float, work: Awaitable[Result]) -> Result:
+async def pending_for[Result](seconds: float, work: Awaitable[Result]) -> Result:
     """Returns the result of ``work``. Fails if it is there before ``seconds`` were skipped."""
     task = asyncio.ensure_future(work)
     await skip(seconds)

@@ -5,7 +5,6 @@ import inspect
 import itertools
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 import dns.exception
 import grpc
@@ -15,8 +14,6 @@ from rostra.errors import RostraError
 
 from .pressure import stretched
 from .virtual_time import VirtualLoop
-
-Result = TypeVar("Result")
 
 PAUSE_S = 0.02
 PAUSE_MAX_S = 0.25
@@ -30,7 +27,7 @@ NOT_YET = (*_NOT_THERE, OSError, httpx.HTTPError, grpc.RpcError, dns.exception.D
 """What a condition may raise while it does not hold yet, also where a response still has null."""
 
 
-def eventually(condition: Callable[[], Result | None], within_s: float, what: str = "") -> Result:
+def eventually[Result](condition: Callable[[], Result | None], within_s: float, what: str = "") -> Result:
     """The first result of ``condition`` that is true. Fails after ``within_s``, stretched, with what it said last."""
     watch = Stopwatch()
     while True:

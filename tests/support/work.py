@@ -2,14 +2,14 @@
 
 import gc
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator
 from contextlib import contextmanager
 from types import FrameType
 from typing import Any
 
 
 @contextmanager
-def no_collections() -> Iterator[None]:
+def no_collections() -> Generator[None]:
     """Suspends the garbage collector, which would run its callbacks and the finalizers of earlier tests in the block."""
     gc.disable()
     try:
@@ -19,7 +19,7 @@ def no_collections() -> Iterator[None]:
 
 
 @contextmanager
-def counted_lines(modules: str | tuple[str, ...] = "") -> Iterator[Callable[[], int]]:
+def counted_lines(modules: str | tuple[str, ...] = "") -> Generator[Callable[[], int]]:
     """Yields a function that returns how many lines of Python this thread has run in the block. Work in C is not counted, nor
     are modules whose names do not begin with ``modules``."""
     count, before = 0, sys.gettrace()

@@ -33,7 +33,7 @@ NAME = "site.test"
 SILENT, CLOSED, OPEN = "127.53.0.1", "127.53.0.2", "127.53.0.3"
 RESPONSE = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{}"
 TUNNEL = b"HTTP/1.0 200 Connection established\r\n\r\n"
-Handler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
+type Handler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 
 class Site:

@@ -12,7 +12,7 @@ empty list.
 import asyncio
 import logging
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.consistency import Consistency
@@ -45,7 +45,7 @@ WAIT_S: Final = 60.0
 RETRY_S: Final = 0.5
 
 
-ViewState: TypeAlias = tuple[int, ...] | str
+type ViewState = tuple[int, ...] | str
 """What identifies the contents of a view: its snapshot number and index, or for an empty view the reason for a denial, if any."""
 
 

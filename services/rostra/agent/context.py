@@ -8,7 +8,6 @@ import random
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Generic, TypeVar
 
 from msgspec import Struct, field
 from msgspec.structs import replace
@@ -31,8 +30,6 @@ from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.health import Readiness
 from rostra.config import Settings
-
-R_co = TypeVar("R_co", bound=Role, covariant=True)
 
 
 class ProcessContext(Struct, frozen=True, kw_only=True):
@@ -129,10 +126,10 @@ class Component(Struct, frozen=True, kw_only=True):
     """Functions that measure how long something is overdue, by kind of problem. ``rostra.agent.vitals`` reports the delays that persist."""
 
 
-class Service(Component, Generic[R_co], frozen=True, kw_only=True):
+class Service[R: Role](Component, frozen=True, kw_only=True):
     """A component that runs a service. ``role`` is the part that implements it."""
 
-    role: R_co
+    role: R
     hint: Hint | None = None
     """The service's change counter, for a gateway in this process."""
 

@@ -72,7 +72,7 @@ class Control:
     async def set_token(self, slot: str, secret: str) -> None:
         await self.node.set_token(slot, secret)
 
-    def logs(self, level: str, *, as_json: bool) -> AsyncGenerator[Sequence[StreamLogsResponse], None]:
+    def logs(self, level: str, *, as_json: bool) -> AsyncGenerator[Sequence[StreamLogsResponse]]:
         return self.node.logs(level, as_json=as_json)
 
     async def stats(self) -> Mapping[str, Mapping[str, str]]:

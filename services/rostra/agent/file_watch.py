@@ -12,7 +12,7 @@ from rostra.config.settings import Settings
 
 POLL_INTERVAL_S: Final = 1.0
 
-Stamps = Mapping[Path, tuple[int, ...]]
+type Stamps = Mapping[Path, tuple[int, ...]]
 """The inode, size, mtime and ctime of each file."""
 
 

@@ -31,7 +31,7 @@ from collections.abc import Awaitable, Sequence
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import uvloop
 
@@ -74,8 +74,6 @@ if TYPE_CHECKING:
     from rostra.agent.layout.identity import NodeIdentity
 
 log = logging.getLogger("rostra.agent")
-
-T = TypeVar("T")
 
 
 def main(argv: Sequence[str], role: str | None) -> int:
@@ -190,7 +188,7 @@ class _Agent:
                 log.warning("%s", warning)
         self._logged.update(self._loaded.warnings)
 
-    async def _wait_for(self, what: str, work: Awaitable[T]) -> T:
+    async def _wait_for[T](self, what: str, work: Awaitable[T]) -> T:
         self._log_warnings()  # one of them may explain why the wait never ends
         self._manager.waiting(what)
         return await self._waiting.during(what, work)

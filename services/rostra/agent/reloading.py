@@ -8,7 +8,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from operator import attrgetter
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
@@ -20,8 +20,6 @@ from rostra.config.rules import HTTP_ALIASES
 from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.agent")
-
-T = TypeVar("T")
 
 
 class Changes(NamedTuple):
@@ -53,7 +51,7 @@ class Reloader:
         self._registrations: list[_Registration] = []
         self._lock = asyncio.Lock()
 
-    def register(
+    def register[T](
         self,
         select: Callable[[Settings], T],
         *,

@@ -11,7 +11,7 @@ import os
 import socket
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator
 from pathlib import Path
 from typing import Final
 
@@ -73,14 +73,14 @@ class SharedPorts(Ports):
         return opened
 
     @contextlib.contextmanager
-    def beside_others(self, name: str) -> Iterator[bool]:
+    def beside_others(self, name: str) -> Generator[bool]:
         """Holds the bind lock while gRPC binds the socket ``name`` itself. Yields whether another process of the role already serves it."""
         with self._bind_lock():
             yield any(self._request_socket(other, name)[0] for other in self._others())
             self._open[name] = None
 
     @contextlib.contextmanager
-    def _bind_lock(self) -> Iterator[None]:
+    def _bind_lock(self) -> Generator[None]:
         """Holds the role's file lock. If two processes start at the same time, one binds, and the other then requests its socket."""
         lock = os.open(self._directory / f"{self._role}.turn", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:

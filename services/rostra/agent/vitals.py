@@ -8,7 +8,7 @@ already have, and sends nothing.
 import asyncio
 import math
 from collections.abc import Callable, Iterable, Mapping
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from prometheus_client import Gauge
 
@@ -35,7 +35,7 @@ _LAG = Gauge(
     "rostra_lag_seconds", "Seconds that an expected update has been overdue. After 15 s, it is reported as a problem of this kind", ["kind"]
 )
 
-Measure: TypeAlias = Callable[[], Lag | Mapping[str, Lag] | None]
+type Measure = Callable[[], Lag | Mapping[str, Lag] | None]
 """A function that returns the current lag, or None if there is none. It may return a mapping with a separate lag for each affected name."""
 
 

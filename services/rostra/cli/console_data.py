@@ -11,7 +11,7 @@ from rostra.cli.http_api import NO_TOKEN_HINT, Api, Refused
 from rostra.cli.output import print_hint
 from rostra.errors import BadRequest, Unavailable
 
-Row = Mapping[str, Any]
+type Row = Mapping[str, Any]
 
 PAGE_SIZE: Final = 1000
 """The maximum number of rows in one response."""

@@ -21,7 +21,7 @@ ACRONYMS = frozenset({"grpc", "http", "id", "tcp", "tls", "ttl", "udp"})
 USER_KEYED_FIELDS = frozenset({"Header", "Meta", "TaggedAddresses"})
 """Fields whose keys are chosen by the user, and must not be converted."""
 
-Registration = dict[str, Any]
+type Registration = dict[str, Any]
 
 
 def read_services(paths: Sequence[str]) -> list[Registration]:

@@ -3,7 +3,7 @@
 import json
 import os
 import sys
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import IO, Any
@@ -31,7 +31,7 @@ def write_new(path: str, data: bytes, mode: int) -> None:
 
 
 @contextmanager
-def replacing(path: str) -> Iterator[IO[bytes]]:
+def replacing(path: str) -> Generator[IO[bytes]]:
     """Yields a file with mode 0600 that replaces ``path`` when the block succeeds.
 
     If ``path`` is not a regular file, such as ``/dev/stdout``, it is written to directly.
@@ -68,7 +68,7 @@ def links_to_standard_output(path: str) -> bool:
 
 
 @contextmanager
-def atomic_file(path: str) -> Iterator[IO[bytes]]:
+def atomic_file(path: str) -> Generator[IO[bytes]]:
     """Yields a file with mode 0600, which durably replaces ``path`` if the block raises no error. Raises ``OSError``.
 
     The temporary name is random, because any fixed name might already exist in the user's directory.
@@ -91,7 +91,7 @@ def write_atomically(path: Path, data: bytes) -> None:
 
 
 @contextmanager
-def _created(path: str, mode: int) -> Iterator[IO[bytes]]:
+def _created(path: str, mode: int) -> Generator[IO[bytes]]:
     """Yields a new file. Syncs it after the block, or removes it after an error."""
     with ExitStack() as undo:
         with open(path, "xb", opener=lambda name, flags: os.open(name, flags, mode)) as file:

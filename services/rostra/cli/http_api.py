@@ -45,7 +45,7 @@ EMPTY = (b"", b"[]", b"{}", b"null")
 _FLAGS = ("token", "token_file", "ca_file", "ca_path", "client_cert", "client_key", "tls_server_name")
 _CONNECTING = "Error connecting to the agent"
 
-Query = Mapping[str, str | Sequence[str]]
+type Query = Mapping[str, str | Sequence[str]]
 
 
 class Refused(RostraError):
@@ -157,12 +157,12 @@ class Api:
         """Sends a write like ``put``, but with any HTTP method."""
         self._response_body(method, path, doing, query, b"" if body is None else json.dumps(body).encode())
 
-    def upload(self, path: str, doing: str, parts: Iterator[bytes], size: int | None, query: Query) -> Generator[bytes, None, None]:
+    def upload(self, path: str, doing: str, parts: Iterator[bytes], size: int | None, query: Query) -> Generator[bytes]:
         """Streams a PUT body in parts, with a total of ``size`` bytes if known. Yields the response as it arrives, without a timeout."""
         with self._translating_errors(doing), self._connect(timeout_s=None) as connection:
             yield from self._send(connection, "PUT", path, doing, query, http_wire.Upload(parts, size)).parts()
 
-    def stream(self, path: str, doing: str, query: Query | None = None) -> Generator[bytes, None, None]:
+    def stream(self, path: str, doing: str, query: Query | None = None) -> Generator[bytes]:
         """Yields the parts of a streaming response as they arrive, until the agent closes it."""
         with self._translating_errors(doing), self._connect(timeout_s=None) as connection:
             yield from self._send(connection, "GET", path, doing, query).parts()
@@ -272,7 +272,7 @@ class Api:
         return response
 
     @contextmanager
-    def _translating_errors(self, doing: str) -> Iterator[None]:
+    def _translating_errors(self, doing: str) -> Generator[None]:
         """Converts network errors into ``Unavailable``, with a one-line message that says what to check."""
         try:
             yield

@@ -10,16 +10,15 @@ used only for progress bars.
 import json
 import os
 import sys
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Generator, Iterable, Mapping, Sequence
 from contextlib import contextmanager, suppress
 
 from rostra.errors import BadRequest
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from typing import IO, Any, Self, TypeVar
+    from typing import IO, Any, Self
 
-    Item = TypeVar("Item")
 
 GAP = "  "
 COLOURS = {"green": "32", "red": "31", "yellow": "33", "dim": "2", "bold": "1"}
@@ -27,7 +26,7 @@ COLOURS = {"green": "32", "red": "31", "yellow": "33", "dim": "2", "bold": "1"}
 MIN_ITEMS_FOR_PROGRESS = 4
 """``with_progress`` shows a progress bar for at least this many items."""
 
-Row = Sequence[str]
+type Row = Sequence[str]
 
 
 def table(rows: Sequence[Row]) -> str:
@@ -121,7 +120,7 @@ def print_json(value: object, *, in_one_line: bool = False) -> None:
     sys.stdout.write(text + "\n")
 
 
-def with_progress(items: Sequence[Item], what: str) -> Iterable[Item]:
+def with_progress[Item](items: Sequence[Item], what: str) -> Iterable[Item]:
     """Yields the items. If there are many and standard error is a terminal, shows a progress bar there."""
     if len(items) < MIN_ITEMS_FOR_PROGRESS or not sys.stderr.isatty() or os.environ.get("TERM", "dumb") == "dumb":
         yield from items
@@ -164,7 +163,7 @@ def reason_of(error: OSError) -> str:
 
 
 @contextmanager
-def opened(path: str, what: str) -> Iterator[IO[bytes]]:
+def opened(path: str, what: str) -> Generator[IO[bytes]]:
     """Opens an input file. Raises ``BadRequest`` with Consul's wording if it cannot be opened."""
     try:
         file = open(path, "rb")  # noqa: SIM115 (closed below, once the caller is done)

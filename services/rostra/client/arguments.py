@@ -15,14 +15,13 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from datetime import datetime
 from functools import cache, partial, reduce, wraps
-from typing import Any, Final, TypeAlias, TypeVar, cast
+from typing import Any, Final, cast
 
 from rostra.client.errors import BadSetting
 
-Function = TypeVar("Function", bound=Callable[..., Any])
-Convert: TypeAlias = Callable[[str, Any], Any]
+type Convert = Callable[[str, Any], Any]
 """A converter: takes an argument's name and value, and returns the converted value or raises ``BadSetting``."""
-Moment: TypeAlias = int | datetime
+type Moment = int | datetime
 """A point in the key history: a log index or a time. A time without a zone is local time."""
 
 UNITS_S: Final = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
@@ -30,7 +29,7 @@ DURATION_PART: Final = r"(\d+(?:\.\d+)?|\.\d+)(ns|us|µs|ms|s|m|h)"
 """The pattern for one number and unit in a duration such as ``1m30s``."""
 
 
-def checked(function: Function) -> Function:
+def checked[Function: Callable[..., Any]](function: Function) -> Function:
     """Decorates a function so that the arguments of each call are validated and converted."""
     names = [name for name, each in _parameters(function).items() if each.kind is each.POSITIONAL_OR_KEYWORD]
 

@@ -9,7 +9,6 @@ import time
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from itertools import accumulate
-from typing import TypeAlias
 
 from rostra.client.connection import RawResponse
 from rostra.client.errors import NotFound
@@ -18,7 +17,7 @@ from rostra.client.values import CRITICAL, Instance, Known
 from rostra.client.watched_cache import WatchedCache, WatchedValue
 from rostra.client.watching import Watcher
 
-Endpoint: TypeAlias = tuple[str, int]
+type Endpoint = tuple[str, int]
 """The address and the port of an instance. The worker processes of one server share them."""
 
 

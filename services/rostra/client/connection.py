@@ -6,7 +6,7 @@ import json
 import sys
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, Final, Self, TypeVar
+from typing import Any, Final, Self
 from weakref import WeakValueDictionary
 
 from rostra.client import forks
@@ -18,8 +18,6 @@ HEAD_SIZE_MAX: Final = 65536
 LARGE_BODY_SIZE: Final = 512 * 1024
 """Agents refuse larger bodies by default, so these are announced with ``Expect: 100-continue`` (RFC 9110, section 10.1.1). An agent that
 refuses closes the connection, and its error message would be lost if the body were still being sent."""
-
-Value = TypeVar("Value")
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,14 +42,14 @@ class RawResponse:
     def json(self) -> Any:
         return self.parsed(lambda document: document)
 
-    def parsed(self, parse: Callable[[Any], Value]) -> Value:
+    def parsed[Value](self, parse: Callable[[Any], Value]) -> Value:
         """Decodes the JSON body and returns ``parse(document)``. Raises ``BadAnswer`` if the body does not have the expected form."""
         try:
             return parse(json.loads(self.body))
         except LookupError, TypeError, ValueError, AttributeError:
             raise BadAnswer(f"the response is not one of Consul's HTTP API responses: {self.body[:80]!r}") from None
 
-    def each(self, parse: Callable[[Mapping[str, Any]], Value]) -> tuple[Value, ...]:
+    def each[Value](self, parse: Callable[[Mapping[str, Any]], Value]) -> tuple[Value, ...]:
         """Applies ``parse`` to each element of a JSON array, or to each value of a JSON object. ``null`` and an empty body count as an
         empty array."""
         if not self.body:

@@ -11,7 +11,7 @@ index again.
 import json
 from collections.abc import Generator, Iterable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final
 
 from rostra.client.arguments import Moment
 from rostra.client.errors import BadSetting, Conflict, Refused
@@ -30,8 +30,7 @@ CLOCK_SKEW: Final = timedelta(minutes=1)
 ACCEPTED: Final = (200, 404, 409, 501)
 """The HTTP statuses that the caller must pass on to a ``Dialogue``. For any other status, the caller raises an error."""
 
-Result = TypeVar("Result")
-Dialogue: TypeAlias = Generator[tuple[str, str, Mapping[str, str], bytes], Any, Result]
+type Dialogue[Result] = Generator[tuple[str, str, Mapping[str, str], bytes], Any, Result]
 """A generator that yields a request's method, path, query and body, and is sent a response with ``status``, ``headers`` and ``body``."""
 
 

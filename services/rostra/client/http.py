@@ -11,7 +11,7 @@ import ssl
 from collections.abc import Container, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 from urllib.parse import quote, urlencode
 
 from rostra.client import forks
@@ -20,7 +20,7 @@ from rostra.client.errors import BadSetting, ClientError, Forbidden, NotFound, N
 from rostra.client.pool import Pool
 from rostra.client.settings import Settings
 
-Query: TypeAlias = Mapping[str, str | Sequence[str]]
+type Query = Mapping[str, str | Sequence[str]]
 
 PAUSE_MIN_S, PAUSE_MAX_S = 0.05, 2.0
 """The bounds of the pause between two attempts. The pause doubles each time."""

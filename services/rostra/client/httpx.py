@@ -15,9 +15,9 @@ import asyncio
 import os
 import ssl
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 from urllib.request import getproxies, proxy_bypass
 from weakref import WeakSet
 
@@ -43,10 +43,8 @@ BROKEN_CONNECTION_ERRORS: Final = (httpx.ReadError, httpx.WriteError, httpx.Remo
 INSTANCE_ERRORS: Final = (*CONNECT_ERRORS, *BROKEN_CONNECTION_ERRORS, httpx.ReadTimeout, httpx.WriteTimeout)
 """The errors that are blamed on an instance. Other errors, such as a full pool, originate in the caller's process."""
 
-Pool = TypeVar("Pool", httpx.HTTPTransport, httpx.AsyncHTTPTransport)
 
-
-class _BaseTransport(Generic[Pool]):
+class _BaseTransport[Pool: (httpx.HTTPTransport, httpx.AsyncHTTPTransport)]:
     """The non-blocking logic that the synchronous and the asynchronous transport share."""
 
     def __init__(self, pool_class: type[Pool], client: Client | None, limits: Limits, options: dict[str, Any]) -> None:
@@ -224,7 +222,7 @@ async def _await_instance(call: Call, request: httpx.Request) -> Instance:
 
 
 @contextmanager
-def _as_errors_of_httpx() -> Iterator[None]:
+def _as_errors_of_httpx() -> Generator[None]:
     """Converts two connection failures that the async code of httpx does not wrap in its own errors."""
     try:
         yield

@@ -8,7 +8,6 @@ import posixpath
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TypeAlias
 
 from rostra.client.connection import RawResponse
 from rostra.client.errors import Forbidden
@@ -34,7 +33,7 @@ class SettingValues:
         return bool(self.by_name)
 
 
-SettingsCache: TypeAlias = WatchedCache[str, SettingValues]
+type SettingsCache = WatchedCache[str, SettingValues]
 
 
 def new_settings_cache(http: Http) -> SettingsCache:

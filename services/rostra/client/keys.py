@@ -8,7 +8,7 @@ from typing import Final, cast
 from rostra.client import history
 from rostra.client.arguments import Moment, checked
 from rostra.client.errors import BadAnswer, BadSetting, Conflict, Forbidden
-from rostra.client.history import Dialogue, Result
+from rostra.client.history import Dialogue
 from rostra.client.http import Http, path_of_key
 from rostra.client.key_settings import SettingsCache
 from rostra.client.values import Anything, Difference, Entry, History, KeyChange, KnownSettings, Rollback, Version
@@ -124,7 +124,7 @@ class Keys:
         while True:
             yield next(iter((await watcher.next()).each(Entry.from_json)), None)
 
-    async def _run(self, dialogue: Dialogue[Result], timeout: float | None, stale: bool = False) -> Result:
+    async def _run[Result](self, dialogue: Dialogue[Result], timeout: float | None, stale: bool = False) -> Result:
         """Runs an operation from ``history``: sends each request that it yields, and returns its result. ``timeout`` applies to each
         request."""
         response = None

@@ -1,7 +1,7 @@
 """A pool of keep-alive connections to the agent. A pool belongs to one event loop."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Final
 
@@ -25,7 +25,7 @@ class Pool:
         self._busy: set[Connection] = set()
 
     @asynccontextmanager
-    async def connection(self, *, is_blocking: bool) -> AsyncIterator[Connection]:
+    async def connection(self, *, is_blocking: bool) -> AsyncGenerator[Connection]:
         """Yields a connection for one request. The connection is closed if the request fails or is cancelled."""
         async with AsyncExitStack() as turn:
             if not is_blocking:

@@ -9,11 +9,11 @@ import logging
 import os
 import sys
 import threading
-from collections.abc import Coroutine, Iterator
+from collections.abc import Coroutine, Generator
 from concurrent.futures import Future
 from contextlib import contextmanager, suppress
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from rostra.client import connection, forks, threads
 from rostra.client.errors import OutcomeUnknown
@@ -23,7 +23,6 @@ CLEANUP_S: Final = 10.0
 FORK_CHECK_S: Final = 1.0
 """How often a waiting caller checks whether it is now in a child. Greenlets survive a fork, and not every fork runs a hook."""
 
-Result = TypeVar("Result")
 
 log = logging.getLogger("rostra.client")
 
@@ -32,7 +31,7 @@ class Forked(OutcomeUnknown):
     """Raised in a child for a call that was in progress at the fork."""
 
 
-def run(work: Coroutine[Any, Any, Result]) -> Result:
+def run[Result](work: Coroutine[Any, Any, Result]) -> Result:
     """Runs the coroutine in the background loop and returns its result. May be called from any thread. If the caller is interrupted, as by
     Ctrl-C, the coroutine is cancelled."""
     with in_use():
@@ -54,7 +53,7 @@ def release(user: object) -> None:
 
 
 @contextmanager
-def in_use() -> Iterator[None]:
+def in_use() -> Generator[None]:
     """Retains the loop within a block."""
     user = object()
     retain(user)
@@ -75,7 +74,7 @@ class _Portal:
         self._loop: asyncio.AbstractEventLoop | None = None
         self.thread: threading.Thread | None = None
 
-    def run(self, work: Coroutine[Any, Any, Result]) -> Result:
+    def run[Result](self, work: Coroutine[Any, Any, Result]) -> Result:
         ended = threading.Event()
 
         async def run_and_signal() -> Result:
@@ -109,7 +108,7 @@ class _Portal:
                 self.thread = threads.start(partial(_run_until_stopped, self._loop), "rostra.client")
             return self._loop
 
-    def _result(self, future: Future[Result]) -> Result:
+    def _result[Result](self, future: Future[Result]) -> Result:
         while not future.done():
             if self._pid != os.getpid():
                 raise Forked("the process has forked during this call; the call continues only in the parent")

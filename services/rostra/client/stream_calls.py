@@ -6,7 +6,7 @@ stays registered without a connection.
 """
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from typing import Any, Final
 
@@ -49,7 +49,7 @@ class Server:
         return own
 
     @asynccontextmanager
-    async def connected(self, timeout_s: float) -> AsyncIterator[Connection]:
+    async def connected(self, timeout_s: float) -> AsyncGenerator[Connection]:
         """Yields a stream that is closed when the block exits. The server must respond to each message within ``timeout_s``."""
         token = self._settings.read_token()
         async with self._channel() as channel:

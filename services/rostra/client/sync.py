@@ -17,7 +17,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import update_wrapper, wraps
 from types import TracebackType
-from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
+from typing import Any, Concatenate, Self
 
 from rostra.client import agent, catalog, client, health, keys, locks, portal, sessions, stream
 from rostra.client.arguments import checked
@@ -26,19 +26,15 @@ from rostra.client.portal import run
 from rostra.client.values import Instance, KeyChange, ServiceChange
 from rostra.client.watching import difference
 
-Parameters = ParamSpec("Parameters")
-Result = TypeVar("Result")
-Inner = TypeVar("Inner")
 
-
-class Part(Generic[Inner]):
+class Part[Inner]:
     """The base of the synchronous wrappers. It holds the async object whose methods the wrapper runs."""
 
     def __init__(self, inner: Inner) -> None:
         self._inner = inner
 
 
-class Blocking(Generic[Parameters, Result]):
+class Blocking[**Parameters, Result]:
     """A descriptor that turns an async method into a blocking one."""
 
     def __init__(self, method: Callable[Concatenate[Any, Parameters], Coroutine[Any, Any, Result]]) -> None:
@@ -52,7 +48,7 @@ class Blocking(Generic[Parameters, Result]):
         return blocking
 
 
-class Looping(Generic[Parameters, Result]):
+class Looping[**Parameters, Result]:
     """A descriptor that turns an async generator method into an ordinary generator. A watch that was waiting at a fork restarts in the
     child."""
 
@@ -96,7 +92,7 @@ def _by_identity(change: KeyChange | ServiceChange) -> dict[object, Any]:
     return {instance.identity: instance for instance in change.instances}
 
 
-class Making(Generic[Parameters, Result]):
+class Making[**Parameters, Result]:
     """A descriptor that calls a method of the async object, and wraps the result in a synchronous wrapper, such as ``Lock``."""
 
     def __init__(self, method: Callable[Concatenate[Any, Parameters], Any], part: Callable[[Any], Result]) -> None:
@@ -210,7 +206,7 @@ class Election(Lock):
     leader = Blocking(locks.Election.leader)
 
 
-def _with_parameters_of(
+def _with_parameters_of[**Parameters](
     method: Callable[Concatenate[Any, Parameters], None],
 ) -> Callable[[Callable[..., None]], Callable[Concatenate[Any, Parameters], None]]:
     return wraps(method)
@@ -274,7 +270,7 @@ def _exit(block: locks.Lock | stream.Registration, *exception: Any) -> None:
         portal.release(block)
 
 
-def _registering(make: Callable[Parameters, stream.Registration]) -> Callable[Parameters, Registration]:
+def _registering[**Parameters](make: Callable[Parameters, stream.Registration]) -> Callable[Parameters, Registration]:
     @wraps(make)
     def registering(*args: Parameters.args, **options: Parameters.kwargs) -> Registration:
         return Registration(make(*args, **options))

@@ -10,7 +10,7 @@ import asyncio
 import os
 import sys
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator
 from contextlib import contextmanager, nullcontext
 from typing import Any
 
@@ -50,7 +50,7 @@ def _is_gevent() -> bool:
 
 
 @contextmanager
-def _own_running_loop() -> Iterator[None]:
+def _own_running_loop() -> Generator[None]:
     """Swaps asyncio's running loop at each switch to and from the calling greenlet, so that other greenlets do not see its loop."""
     greenlet = sys.modules["greenlet"]
     own_greenlet, saved_loop, is_over = greenlet.getcurrent(), None, False

@@ -10,7 +10,7 @@ import os
 import time
 from collections.abc import Awaitable, Callable, Hashable
 from contextlib import suppress
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from rostra.client.connection import RawResponse
 from rostra.client.errors import ClientError, Forbidden, NotReachable
@@ -26,13 +26,11 @@ STALE_FALLBACK_AFTER_S: Final = 1.0
 WAIT_S: Final = 10.0
 """The wait time of each blocking query. An agent that loses its servers reports this only when the query returns."""
 
-Name = TypeVar("Name", bound=Hashable)
-Value = TypeVar("Value")
 
 log = logging.getLogger("rostra.client")
 
 
-class WatchedCache(Generic[Name, Value]):
+class WatchedCache[Name: Hashable, Value]:
     """An LRU cache of watched values. ``create_entry`` creates the entry for a name when it is first requested."""
 
     def __init__(self, create_entry: Callable[[Name], WatchedValue[Value]]) -> None:
@@ -82,7 +80,7 @@ class WatchedCache(Generic[Name, Value]):
             self._entries.pop(min(idle, key=lambda name: self._entries[name].used_at)).stop()
 
 
-class WatchedValue(Generic[Value]):
+class WatchedValue[Value]:
     """A value that a background watch keeps up to date: the result of ``parse`` for the latest response.
 
     An empty value must be falsy. ``title`` names the value in messages. The optional ``merge`` receives the previous value and the new

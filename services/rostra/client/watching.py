@@ -9,7 +9,7 @@ import logging
 import random
 from collections.abc import Hashable, Mapping
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from rostra.client.connection import RawResponse
 from rostra.client.errors import NotReachable, Refused
@@ -25,8 +25,6 @@ QUICK_S: Final = 1.0
 PAUSE_MIN_S, PAUSE_MAX_S = 0.05, 2.0
 """The bounds of the pause after an error, or after a quick response without a change. The pause doubles each time."""
 
-Key = TypeVar("Key", bound=Hashable)
-Value = TypeVar("Value")
 
 log = logging.getLogger("rostra.client")
 
@@ -89,7 +87,9 @@ class Watcher:
         return response
 
 
-def difference(old: Mapping[Key, Value], new: Mapping[Key, Value]) -> tuple[tuple[Value, ...], tuple[Value, ...], tuple[Value, ...]]:
+def difference[Key: Hashable, Value](
+    old: Mapping[Key, Value], new: Mapping[Key, Value]
+) -> tuple[tuple[Value, ...], tuple[Value, ...], tuple[Value, ...]]:
     """Returns the added, the updated and the removed values."""
     added = tuple(value for key, value in new.items() if key not in old)
     updated = tuple(value for key, value in new.items() if key in old and old[key] != value)

@@ -6,21 +6,20 @@ gets ``Unavailable``, and the next use tries again.
 
 import os
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator
 from contextlib import contextmanager
 from importlib import import_module
 from importlib.util import find_spec, module_from_spec
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from rostra import version
 from rostra.errors import Unavailable
 
-T = TypeVar("T")
 REPLACED: Final = "the installed rostra has changed since this process started: restart it"
 
 
 @contextmanager
-def first_use(what: str) -> Iterator[None]:
+def first_use(what: str) -> Generator[None]:
     """Wraps the import statements for the feature named ``what``. Raises ``Unavailable`` if they fail."""
     try:
         yield
@@ -28,7 +27,7 @@ def first_use(what: str) -> Iterator[None]:
         raise Unavailable(f"cannot load {what}: {getattr(error, 'strerror', None) or error}") from None
 
 
-def lazy_proxy(what: str, make: Callable[[], T]) -> T:
+def lazy_proxy[T](what: str, make: Callable[[], T]) -> T:
     """Returns a proxy for the object that ``make`` imports and returns. ``make`` is called when an attribute is first read."""
     made: list[T] = []
 

@@ -22,7 +22,7 @@ import weakref
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 from zlib import crc32
 
 from prometheus_client import Counter
@@ -39,7 +39,7 @@ from rostra.v1.processes_pb2 import NodeProcess
 
 log = logging.getLogger("rostra.agent")
 
-HintValue: TypeAlias = tuple[object, int]
+type HintValue = tuple[object, int]
 """The identity of a shared page, and the number on it. Numbers from different pages are unrelated."""
 
 DIRECTORY: Final = "hints"

@@ -9,7 +9,7 @@ import struct
 import sys
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Generator
 from pathlib import Path
 from typing import Final
 
@@ -129,7 +129,7 @@ def socket_address(name: str) -> str:
 
 
 @contextlib.contextmanager
-def temporary_socket(kind: socket.SocketKind) -> Iterator[socket.socket]:
+def temporary_socket(kind: socket.SocketKind) -> Generator[socket.socket]:
     """Yields a unix socket that is bound to a new address: an abstract address on Linux, and a path on macOS."""
     with contextlib.ExitStack() as stack:
         address = ""  # unix(7), "Autobind feature"

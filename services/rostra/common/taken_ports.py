@@ -8,7 +8,7 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Final, TypeAlias
+from typing import Final
 
 from rostra.common.model.troubles import Trouble
 from rostra.common.telemetry import troubles
@@ -25,7 +25,7 @@ _AFTER_NAME: Final = ": cannot listen on "
 _PARTLY_OPEN: Final = "Another address is open. "
 """The prefix of a trouble's details if the listener still serves clients on another address."""
 
-OpenPort: TypeAlias = Callable[[], Awaitable[None]]
+type OpenPort = Callable[[], Awaitable[None]]
 
 
 class TakenPorts:

@@ -16,7 +16,7 @@ from rostra.config.rows.definitions import CHECK_KIND_FIELDS
 from rostra.config.values import described, from_document, shown
 from rostra.errors import BadRequest
 
-Definition = dict[str, Any]
+type Definition = dict[str, Any]
 _LABEL = re.compile(r"[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?")
 _TAGGED = "tagged_addresses"
 _PORT_FIELDS = {"name": str, "port": int, "default": bool}

@@ -7,7 +7,7 @@ parsing, validation, merging, help and the effective configuration exists only o
 import enum
 import re
 from collections.abc import Callable
-from typing import Any, TypeAlias
+from typing import Any
 
 from msgspec import Struct
 
@@ -15,7 +15,7 @@ from rostra.common.model.secret import SECRET_REQUIREMENT
 
 VARIABLE_PREFIX = "ROSTRA_"
 
-Value: TypeAlias = Any
+type Value = Any
 """A converted value: str, int, float (seconds), bool, tuple, dict or None. ``Settings`` has the exact types."""
 
 

@@ -6,7 +6,7 @@ server, the process crashes with SIGSEGV (grpcio 1.86). Servers that use threads
 
 import asyncio
 import math
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 @asynccontextmanager
-async def draining(server: aio.Server) -> AsyncIterator[asyncio.Task[None]]:
+async def draining(server: aio.Server) -> AsyncGenerator[asyncio.Task[None]]:
     """Refuses new calls, and cancels the remaining ones when the block ends or is cancelled. The block is the grace period.
 
     Yields a task that finishes when all connections have closed. Wait for it with ``asyncio.wait``, which does not cancel it."""

@@ -12,7 +12,7 @@ from typing import Any
 from rostra.connecting.keepalive import keep_alive
 from rostra.connecting.rules import NEXT_ADDRESS_S, failure_to_report, in_order
 
-Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+type Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 async def open_streams(host: str, port: int, **options: Any) -> Streams:

@@ -25,8 +25,8 @@ _BUFFER_BYTES: Final = 4 << 20
 _WILDCARDS: Final = ("0.0.0.0", "::")  # noqa: S104 - recognised here, not chosen
 _ANCILLARY: Final = socket.CMSG_SPACE(20)
 
-Address = tuple[Any, ...]
-Ancillary = list[tuple[int, int, bytes]]
+type Address = tuple[Any, ...]
+type Ancillary = list[tuple[int, int, bytes]]
 
 
 class DatagramListener:

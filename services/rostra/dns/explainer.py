@@ -7,7 +7,7 @@ uses, read with the agent's DNS token, and the one that the caller's token may s
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 from msgspec import Struct
 
@@ -22,7 +22,7 @@ from rostra.errors import Busy, NoPath, PermissionDenied, Timeout, Unavailable
 from rostra.views.reader import Reader
 from rostra.views.view import View
 
-InstanceName: TypeAlias = tuple[str, str]
+type InstanceName = tuple[str, str]
 """Node name and service ID."""
 
 

@@ -13,7 +13,7 @@ import random
 import socket
 import time
 from ipaddress import ip_address, ip_network
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import dns.asyncbackend
 import dns.asyncquery
@@ -50,7 +50,7 @@ _COMPRESSIBLE: Final = {
 }
 """The offset and the fields of the names in a record's data. Newer types must not be compressed (RFC 3597 section 4)."""
 
-Server: TypeAlias = tuple[str, int]
+type Server = tuple[str, int]
 
 
 class Recursor:

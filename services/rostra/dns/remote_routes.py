@@ -2,7 +2,7 @@
 parsed."""
 
 from collections.abc import Callable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from msgspec import Struct
 
@@ -12,17 +12,15 @@ MAX_MESSAGES: Final = 16_384
 MAX_MESSAGE_BYTES: Final = 320
 """Enough for the longest name, with EDNS."""
 
-R = TypeVar("R")
 
-
-class RemoteDatacenter(Struct, Generic[R]):
+class RemoteDatacenter[R](Struct):
     name: str
     responder: R | None = None
     update_count: int = -1
     """The value of ``Freshness.update_count`` when ``responder`` was looked up. The responder is valid until that value changes."""
 
 
-class RemoteRoutes(Generic[R]):
+class RemoteRoutes[R]:
     """Maps queries to their datacenters. ``responder_for`` returns the up-to-date responder of a datacenter, or raises ``NoPath``."""
 
     def __init__(self, responder_for: Callable[[str], R | None]) -> None:

@@ -21,7 +21,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from itertools import chain
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -56,10 +56,10 @@ record."""
 MAX_REPORTED: Final = 4096
 """Maximum number of unusable addresses that are logged."""
 
-Needed: TypeAlias = MissingView | MissingQuery | OutsideName | OtherDatacenter | RemoteTargets
+type Needed = MissingView | MissingQuery | OutsideName | OtherDatacenter | RemoteTargets
 """What has to happen before there is a response."""
 
-Send: TypeAlias = Callable[[bytes | None], None]
+type Send = Callable[[bytes | None], None]
 """Sends the response to a deferred query. The argument is None if no response is due."""
 
 _TOO_OLD: Final = "no server is responding, and the cached data is older than max_stale"

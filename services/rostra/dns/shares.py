@@ -8,7 +8,7 @@ import logging
 import math
 import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import contextmanager
 from typing import Final
 
@@ -27,7 +27,7 @@ class Shares:
         self._warned_at: dict[str, float] = {}
 
     @contextmanager
-    def waiting_for(self, upstream: str, slots: int) -> Iterator[None]:
+    def waiting_for(self, upstream: str, slots: int) -> Generator[None]:
         """Holds one of the ``slots`` for a query. Raises ``Busy`` if the upstream already has its share, and logs that once a minute."""
         if self._held[upstream] >= slots - self._held.total():
             self._warn(upstream)

@@ -10,7 +10,7 @@ import os
 import socket
 from collections import Counter
 from collections.abc import Callable, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from rostra.common.net.accepting import Acceptor, as_streams
 from rostra.common.net.port_budgets import budget_of
@@ -24,8 +24,6 @@ from rostra.gossip.wire.envelope import Envelope
 from rostra.gossip.wire.errors import Reason, WireError
 from rostra.gossip.wire.messages import StreamMessage
 from rostra.gossip.wire.streams import StreamDecoder
-
-Result = TypeVar("Result")
 
 _INBOUND_STREAMS_MAX: Final = 128
 _OUTBOUND_STREAMS_MAX: Final = 64
@@ -91,7 +89,7 @@ class Driver:
                     server.close()
                 tcp.close()
 
-    def command(self, run: Callable[[float], Result]) -> Result:
+    def command[Result](self, run: Callable[[float], Result]) -> Result:
         """Calls ``run`` with the current time, then performs the effects of the core. Errors of ``run`` are raised to the caller."""
         result = run(self._loop.time())
         self._flush()

@@ -1,7 +1,7 @@
 """The effects that the I/O-free gossip core returns for its driver to perform: events, datagrams and streams."""
 
 import enum
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from msgspec import Struct, field
 
@@ -41,7 +41,7 @@ class ExchangeDone(Struct, frozen=True):
     error: str
 
 
-CoreEvent: TypeAlias = SerfEvent | LeaveProgress | ExchangeDone | Namesake | OnlyTcp
+type CoreEvent = SerfEvent | LeaveProgress | ExchangeDone | Namesake | OnlyTcp
 
 
 class Output(Struct):

@@ -4,16 +4,14 @@ import asyncio
 from collections import deque
 from collections.abc import AsyncIterator
 from types import TracebackType
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from rostra.errors import Resync
-
-T = TypeVar("T")
 
 _QUEUE_MAX: Final = 4096
 
 
-class Feed(Generic[T]):
+class Feed[T]:
     """One publisher, many subscriptions."""
 
     def __init__(self, queue_max: int = _QUEUE_MAX) -> None:
@@ -37,7 +35,7 @@ class Feed(Generic[T]):
         self._subscriptions.discard(subscription)
 
 
-class FeedSubscription(AsyncIterator[T]):
+class FeedSubscription[T](AsyncIterator[T]):
     """Yields all items in the order of publication. If more items wait than the queue holds, the iteration raises ``Resync``."""
 
     def __init__(self, feed: Feed[T], queue_max: int) -> None:

@@ -3,7 +3,6 @@
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Collection, Mapping
-from typing import TypeAlias
 
 from msgspec import Struct
 
@@ -11,7 +10,7 @@ from rostra.gossip.serf.queries import QueryAcked, QueryClosed, QueryEvent, Quer
 from rostra.gossip.wire.errors import WireError
 from rostra.gossip.wire.serf_messages import KeyResponse, decode_query_payload
 
-Response: TypeAlias = QueryAcked | QueryResponded
+type Response = QueryAcked | QueryResponded
 
 
 class QueryRun(AsyncIterator[Response]):

@@ -18,7 +18,7 @@ from rostra.gossip.wire.keyring import encode_key
 
 BEHIND: Final = "it has not fetched the keys yet"
 
-CallCatalog = Callable[[Callable[[aio.Channel], Awaitable[SecretsStatus]]], Awaitable[SecretsStatus]]
+type CallCatalog = Callable[[Callable[[aio.Channel], Awaitable[SecretsStatus]]], Awaitable[SecretsStatus]]
 
 
 class ReplicatedKeys:

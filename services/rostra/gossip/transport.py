@@ -15,7 +15,7 @@ _BIND_ATTEMPTS: Final = 16
 _UDP_BUFFER_BYTES: Final = 2 * 1024 * 1024
 _BACKLOG: Final = 128
 
-OnPacket = Callable[[bytes, Address], None]
+type OnPacket = Callable[[bytes, Address], None]
 
 
 def bind(host: str, port: int) -> tuple[socket.socket, socket.socket]:

@@ -33,7 +33,7 @@ MAX_CHECKS_PER_COMMAND: Final = 32
 _SERF_HEALTH_KEY: Final = catalog_key(node_check_key(SERF_HEALTH))
 """The leader maintains this check. An agent never removes it, even if it has had a check of its own with this ID."""
 
-Entry = Node | Service | Check
+type Entry = Node | Service | Check
 
 
 class SyncStep(Struct, frozen=True):

@@ -21,10 +21,10 @@ from rostra.local.core import LocalState
 from rostra.local.records import Registered
 from rostra.local.storage import NOTHING_CHANGED, LocalStore
 
-Change = Callable[[LocalState, float], None]
+type Change = Callable[[LocalState, float], None]
 """Changes the state, given the time. It is called twice, for the copy and for the state, so it must depend on its arguments only."""
 
-_Waiting = tuple[Change, "asyncio.Future[Set[str]]"]
+type _Waiting = tuple[Change, asyncio.Future[Set[str]]]
 
 MAX_WAITING: Final = 1024
 CLOSE_S: Final = 2.0

@@ -56,7 +56,7 @@ class Agent(Protocol):
         slot."""
         ...
 
-    def logs(self, level: str, *, as_json: bool) -> AsyncGenerator[Sequence[agent_pb2.StreamLogsResponse], None]:
+    def logs(self, level: str, *, as_json: bool) -> AsyncGenerator[Sequence[agent_pb2.StreamLogsResponse]]:
         """Yields the new log lines."""
         ...
 

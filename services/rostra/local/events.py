@@ -36,7 +36,7 @@ _EVENTS = Counter(
 class Gossip(Protocol):
     """The part of ``GossipClient`` that ``EventLog`` needs."""
 
-    def watch_user_events(self) -> AsyncGenerator[UserEvent, None]: ...
+    def watch_user_events(self) -> AsyncGenerator[UserEvent]: ...
 
 
 class EventBatch(NamedTuple):
@@ -103,7 +103,7 @@ class EventLog:
                 await time_slice.next()
         return False
 
-    async def follow(self, name: str = "", after_id: str = "") -> AsyncGenerator[EventBatch, None]:
+    async def follow(self, name: str = "", after_id: str = "") -> AsyncGenerator[EventBatch]:
         """Yields the remembered events with this name (empty: any), even if there are none. With ``after_id``, only those after the event
         with this ID, if it is remembered. Then yields new events as they arrive."""
         buffer = self._buffer

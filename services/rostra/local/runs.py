@@ -35,7 +35,7 @@ RETRY_S: Final = 1.0
 _RUNS = Counter("rostra_local_check_runs_total", "Completed check runs", ["type", "status"])
 _RUNNING = Gauge("rostra_local_checks_running", "Checks that are running now")
 
-ResultCallback = Callable[[str, Outcome], None]
+type ResultCallback = Callable[[str, Outcome], None]
 
 
 class _ActiveCheck(Struct):

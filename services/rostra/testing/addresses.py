@@ -7,7 +7,7 @@ does not reach the next one. If the machine lacks these addresses, as macOS does
 import ipaddress
 import random
 import socket
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, fields
 from typing import Final
@@ -53,7 +53,7 @@ def addresses(network: str) -> Iterator[str]:
 
 
 @contextmanager
-def reserved_ports() -> Iterator[Ports]:
+def reserved_ports() -> Generator[Ports]:
     """Yields a random block of free ports on ``SHARED_HOST``. One more port of the block stays bound, so that other test runs skip it."""
     for first in random.SystemRandom().sample(_PORT_BLOCKS, len(_PORT_BLOCKS)):
         with socket.socket() as reservation:

@@ -29,7 +29,7 @@ _FAULT_TIMEOUT_S: Final = 10.0
 _POLL_INTERVAL_S: Final = 0.05
 _MESSAGE_MAX: Final = 4096
 
-Endpoint = tuple[str, int]
+type Endpoint = tuple[str, int]
 """Address and port."""
 
 

@@ -23,7 +23,7 @@ import uvloop
 _MAX_COMMAND_BYTES: Final = 1 << 16
 _READ_BYTES: Final = 1 << 16
 
-Endpoint = tuple[str, int]
+type Endpoint = tuple[str, int]
 
 
 class _Clock:

@@ -11,7 +11,7 @@ import gc
 import os
 import ssl
 from collections import ChainMap
-from collections.abc import Coroutine, Iterator
+from collections.abc import Coroutine, Generator
 from contextlib import contextmanager
 from typing import Any, Final
 
@@ -36,7 +36,7 @@ class _Variables(ChainMap[str, str]):
 
 
 @contextmanager
-def redirected_to(agent: Agent, patch: pytest.MonkeyPatch) -> Iterator[None]:
+def redirected_to(agent: Agent, patch: pytest.MonkeyPatch) -> Generator[None]:
     """Redirects all clients without an explicit address to ``agent`` during the block. ``patch`` must be the test's own, so that the test's
     changes to the same variables are undone in the right order."""
     original_address = os.environ.get(ADDRESS)

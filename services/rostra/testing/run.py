@@ -4,7 +4,7 @@ failed test.
 This plugin is registered when a test first requests an agent, so a run without agents does not pay for it.
 """
 
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Generator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Final
 
@@ -21,7 +21,7 @@ LINES_MAX: Final = 200
 """How many lines of each agent's log a failed test shows."""
 _NAME: Final = "rostra agents"
 
-Options = tuple[tuple[str, ...], str]
+type Options = tuple[tuple[str, ...], str]
 """Flags and token of an agent."""
 
 
@@ -53,7 +53,7 @@ class Run:
         """The options of the next test's agent, if it needs one."""
 
     @contextmanager
-    def agent(self, item: pytest.Item) -> Iterator[Agent]:
+    def agent(self, item: pytest.Item) -> Generator[Agent]:
         """Yields a new agent for one test."""
         try:
             options = options_of(item)
@@ -70,7 +70,7 @@ class Run:
             yield agent
 
     @contextmanager
-    def cluster(self, servers: int, clients: int, flags: tuple[str, ...], token: str) -> Iterator[Cluster]:
+    def cluster(self, servers: int, clients: int, flags: tuple[str, ...], token: str) -> Generator[Cluster]:
         """Yields a new cluster for one test."""
         cluster = Cluster(self._launcher, servers, clients, flags, token)
         with self._using(cluster.agents):
@@ -78,7 +78,7 @@ class Run:
             yield cluster
 
     @contextmanager
-    def redirect_clients(self, agent: Agent, patch: pytest.MonkeyPatch) -> Iterator[None]:
+    def redirect_clients(self, agent: Agent, patch: pytest.MonkeyPatch) -> Generator[None]:
         """Redirects the application under test to ``agent``, unless it is already redirected to another agent of this test."""
         if self._is_redirected:
             yield
@@ -100,7 +100,7 @@ class Run:
         self._launcher.close()
 
     @contextmanager
-    def _using(self, agents: Sequence[Agent]) -> Iterator[None]:
+    def _using(self, agents: Sequence[Agent]) -> Generator[None]:
         self._in_use += agents
         try:
             yield

@@ -3,7 +3,7 @@
 import contextlib
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Generator, Mapping
 from http import HTTPStatus
 from typing import Final
 
@@ -45,7 +45,7 @@ class Service:
         self._wait_for("")
 
     @contextlib.contextmanager
-    def flapping(self, pause_s: float = 0.02) -> Iterator[None]:
+    def flapping(self, pause_s: float = 0.02) -> Generator[None]:
         """In this block, the instance fails and recovers repeatedly, ``pause_s`` after each change. It is healthy at the end."""
         stop = threading.Event()
         errors: list[Exception] = []

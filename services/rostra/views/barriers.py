@@ -14,7 +14,6 @@ requests of a batch share one future.
 
 import random
 from collections.abc import Callable, Iterator, Sequence
-from typing import Generic, TypeVar
 
 import msgspec
 
@@ -22,8 +21,6 @@ from rostra.common.loop.back_off import BackOff
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.messages import BarrierRequest
 from rostra.errors import NoLeader
-
-T = TypeVar("T")
 
 
 class Barrier(msgspec.Struct, frozen=True):
@@ -40,7 +37,7 @@ class Barrier(msgspec.Struct, frozen=True):
     reached_seq: int
 
 
-class Batch(msgspec.Struct, Generic[T]):
+class Batch[T](msgspec.Struct):
     """Requests that share a barrier and its result."""
 
     future: T
@@ -48,7 +45,7 @@ class Batch(msgspec.Struct, Generic[T]):
     requests: int = 0
 
 
-class _Lane(msgspec.Struct, Generic[T]):
+class _Lane[T](msgspec.Struct):
     """The batches of one consistency."""
 
     consistency: Consistency
@@ -72,7 +69,7 @@ class _Lane(msgspec.Struct, Generic[T]):
         self.waiting, self.in_flight, self.number = self.in_flight + self.waiting, [], 0
 
 
-class Barriers(Generic[T]):
+class Barriers[T]:
     """The barriers of a hub. ``sequence`` yields the sequence numbers of events, and is shared with the hub's subscriptions."""
 
     def __init__(self, sequence: Iterator[int], rng: random.Random, hold_s: float, new_future: Callable[[], T]) -> None:

@@ -98,7 +98,7 @@ WATCH_MESSAGE_WAIT_S: Final = 0.050
 """How long an applied write waits for the next messages of the Watch stream, which usually bring the views far enough. After that, it sends
 a barrier."""
 
-TimeLimit = contextlib.AbstractAsyncContextManager[object]
+type TimeLimit = contextlib.AbstractAsyncContextManager[object]
 
 
 class Hub:

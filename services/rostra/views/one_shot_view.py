@@ -5,15 +5,13 @@ a list of entries, without the indexes and caches of a full ``View``.
 """
 
 from collections.abc import Callable, Hashable, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from rostra.common.model.topics import Entry, Topic, Value
 from rostra.views.view import SNAPSHOT_NUMBERS, View
 
 RECORD_BYTES: Final = 1500
 """About how much memory an entry of a response takes besides its texts."""
-
-T = TypeVar("T")
 
 
 def estimate_response_size(entries: Sequence[Entry], packed_bytes: int = 0) -> int:
@@ -81,18 +79,18 @@ class OneShotView(View):
     def frozen(self) -> View:
         return self
 
-    def fragments(self, render: Callable[[Entry], T]) -> list[T]:
+    def fragments[T](self, render: Callable[[Entry], T]) -> list[T]:
         self.renders += 1
         return list(map(render, self._entries))
 
-    def fragment(self, entry: Entry, render: Callable[[Entry], T]) -> T:
+    def fragment[T](self, entry: Entry, render: Callable[[Entry], T]) -> T:
         self.renders += 1
         return render(entry)
 
     def count_unrendered(self, render: Callable[[Entry], object]) -> int:
         return len(self._entries)
 
-    def memo(self, key: Hashable, make: Callable[[], T]) -> T:
+    def memo[T](self, key: Hashable, make: Callable[[], T]) -> T:
         return make()
 
     def listen(self, listener: Callable[[], None]) -> Callable[[], None]:

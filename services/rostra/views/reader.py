@@ -7,7 +7,7 @@ for a leader. A *one-shot read* fetches one service or node without subscribing 
 
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from msgspec import Struct
 
@@ -33,7 +33,7 @@ class Reading(Struct, frozen=True):
     consistency: Consistency
 
 
-ReadCallback: TypeAlias = Callable[[Reading | RostraError | None], None]
+type ReadCallback = Callable[[Reading | RostraError | None], None]
 """Receives what ``Reader.read`` would return or raise. None means that the token's permissions have changed: call ``read`` instead."""
 
 
@@ -136,7 +136,7 @@ class InProcessTopics(Protocol):
         ...
 
 
-Outcome: TypeAlias = int | RostraError
+type Outcome = int | RostraError
 """The log index of a command, or why it was refused."""
 
 

@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import random
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Final, TypeVar
+from typing import Final
 
 from rostra.common.loop.back_off import BackOff
 from rostra.common.model.consistency import Consistency
@@ -39,9 +39,6 @@ from rostra.views.streams.writes import NOT_APPLIED
 
 MAY_BE_APPLIED: Final = "the request was sent, but no result arrived in time; it may or may not have been applied"
 
-Server = TypeVar("Server")
-T = TypeVar("T")
-
 
 class Servers(ServerChoice):
     """Routes requests to the current server of the hub ``views``, which chooses among ``catalogs``. A request waits up to ``hold_s`` for a
@@ -67,7 +64,7 @@ class Servers(ServerChoice):
                 return await self._views.connected()
         raise self._views.no_leader_error()
 
-    async def call_with_retries(self, attempt: Attempt[T], repeat: RetryPolicy) -> T:
+    async def call_with_retries[T](self, attempt: Attempt[T], repeat: RetryPolicy) -> T:
         """Calls ``attempt`` until a catalog responds, for up to ``hold_s``. Meanwhile the hub fails over if its catalog stops."""
         try:
             response = await self._call_with_retries(attempt, repeat)
@@ -77,7 +74,7 @@ class Servers(ServerChoice):
         count_request()
         return response
 
-    async def _call_with_retries(self, attempt: Attempt[T], repeat: RetryPolicy) -> T:
+    async def _call_with_retries[T](self, attempt: Attempt[T], repeat: RetryPolicy) -> T:
         self._views.mark_used()
         if repeat is RetryPolicy.AT_EACH_SERVER:
             return await self._try_each_server(attempt)
@@ -122,7 +119,7 @@ class Servers(ServerChoice):
         """Waits briefly until the views of this process show the write with this log index."""
         await self._views.caught_up(index, timeout_s=CATCH_UP_S)
 
-    async def _try_each_server(self, attempt: Attempt[T]) -> T:
+    async def _try_each_server[T](self, attempt: Attempt[T]) -> T:
         """Tries each server once, until one responds. The hub's current catalog comes first, even if gossip no longer lists it. If it falls
         silent, the request moves on to the others."""
         catalogs = sorted(self._catalogs.candidates(), key=lambda each: each.address != self._views.upstream)
@@ -150,7 +147,7 @@ class Servers(ServerChoice):
                 await asyncio.shield(self._views.barrier(Consistency.DEFAULT))
 
 
-async def try_in_turn(servers: Iterable[Server], call: Callable[[Server], Awaitable[T]], no_servers: RostraError) -> T:
+async def try_in_turn[Server, T](servers: Iterable[Server], call: Callable[[Server], Awaitable[T]], no_servers: RostraError) -> T:
     """Calls each server in turn and returns the first response. Raises the last error, or ``no_servers`` if there are none. A connection
     failure does not replace an error that another server returned."""
     error = no_servers

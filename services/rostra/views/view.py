@@ -15,7 +15,7 @@ import itertools
 from bisect import bisect_left, insort
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from functools import cached_property
-from typing import Any, ClassVar, Final, TypeVar, cast
+from typing import Any, ClassVar, Final, cast
 
 from rostra.common.model.topics import Entry, Topic, Value, weight
 
@@ -25,7 +25,6 @@ MAX_MEMOS: Final = 256
 MAX_SHORT_NAME: Final = 256
 """The memory of a name up to this length is included in the fixed cost of its topic."""
 
-T = TypeVar("T")
 
 SNAPSHOT_NUMBERS: Final = itertools.count(1)
 """The source of ``View.snapshot_number``."""
@@ -128,11 +127,11 @@ class View:
         """Returns a copy of the current state, which can be read in slices while this view changes."""
         return FrozenView(self)
 
-    def rendered(self, render: Callable[[Entry], T]) -> Iterable[tuple[Entry, T]]:
+    def rendered[T](self, render: Callable[[Entry], T]) -> Iterable[tuple[Entry, T]]:
         """Returns every entry with its fragment."""
         return zip(self.entries(), self.fragments(render), strict=True)
 
-    def fragments(self, render: Callable[[Entry], T]) -> list[T]:
+    def fragments[T](self, render: Callable[[Entry], T]) -> list[T]:
         """Returns ``render(entry)`` for every entry in order of key. ``render`` is called again only for entries that changed.
 
         ``render`` is the cache key: pass a long-lived function, such as a module-level one, not one that is created for the call.
@@ -146,7 +145,7 @@ class View:
             fragments.append(cached[1])
         return fragments
 
-    def fragment(self, entry: Entry, render: Callable[[Entry], T]) -> T:
+    def fragment[T](self, entry: Entry, render: Callable[[Entry], T]) -> T:
         """Returns ``render(entry)`` for one entry of the view, cached as by ``fragments``."""
         cache = self._fragment_cache(render)
         cached = cache.get(entry.key)
@@ -161,7 +160,7 @@ class View:
     def _fragment_cache(self, render: Callable[[Entry], object]) -> dict[str, tuple[Entry, Any]]:
         return self._content.fragments.setdefault(render, {})
 
-    def memo(self, key: Hashable, make: Callable[[], T]) -> T:
+    def memo[T](self, key: Hashable, make: Callable[[], T]) -> T:
         """Returns the result of ``make``, cached under ``key`` until the view changes."""
         memos = self._content.memos
         found: T | None = memos.get(key)
@@ -262,10 +261,10 @@ class FrozenView(View):
     def entries(self) -> Sequence[Entry]:
         return self._in_order
 
-    def fragments(self, render: Callable[[Entry], T]) -> list[T]:
+    def fragments[T](self, render: Callable[[Entry], T]) -> list[T]:
         return [fragment for _, fragment in self.rendered(render)]
 
-    def rendered(self, render: Callable[[Entry], T]) -> Iterable[tuple[Entry, T]]:
+    def rendered[T](self, render: Callable[[Entry], T]) -> Iterable[tuple[Entry, T]]:
         """Renders one entry at a time, when the caller takes it."""
         cache = self._live._fragment_cache(render)
         for entry in self._in_order:

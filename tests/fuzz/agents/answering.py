@@ -6,7 +6,7 @@ import random
 import socketserver
 import struct
 import threading
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final
@@ -43,7 +43,7 @@ _STREAMS: Final = (
 
 
 @contextlib.contextmanager
-def hostile(engine: Path, seed: int) -> Iterator[None]:
+def hostile(engine: Path, seed: int) -> Generator[None]:
     """Answers until it is left. Which answer a question gets depends on when it comes: these do not follow from the seed alone."""
     rng = random.Random(seed)
 

@@ -1,7 +1,7 @@
 """A real Consul 1.8.7 and a rostra agent that both refuse what no rule allows, with the same management token, node name and gossip key."""
 
 import base64
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
@@ -19,14 +19,14 @@ ACL: Final = f'-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ mast
 
 
 @contextmanager
-def guarded_consul(directory: Path) -> Iterator[tuple[str, Ports]]:
+def guarded_consul(directory: Path) -> Generator[tuple[str, Ports]]:
     """``consul agent -dev``: its host and ports. It needs no directory."""
     with running_consul("-dev", ACL, f"-encrypt={GOSSIP_KEY}", node=NODE, host=HOST, token=ROOT) as agent:
         yield HOST, agent.ports
 
 
 @contextmanager
-def guarded_rostra(directory: Path) -> Iterator[tuple[str, Ports]]:
+def guarded_rostra(directory: Path) -> Generator[tuple[str, Ports]]:
     """``rostra agent -dev``: its host and ports."""
     deployment = dev_agent(directory, ACL, f'-hcl=acl {{ tokens {{ dns = "{ROOT}" }} }}', f"-encrypt={GOSSIP_KEY}", node=NODE, token=ROOT)
     try:

@@ -22,8 +22,8 @@ NODE = "Alpha"
 DEV = ("-dev", "-node-meta=rack:r1")
 SERVERS = ("consul", "rostra")
 
-Run = Callable[..., subprocess.CompletedProcess[str]]
-Start = Callable[..., subprocess.Popen[str]]
+type Run = Callable[..., subprocess.CompletedProcess[str]]
+type Start = Callable[..., subprocess.Popen[str]]
 
 
 @pytest.fixture(scope="session")

@@ -14,7 +14,7 @@ from .http_requests import request
 
 pytestmark = pytest.mark.interop("consul")
 
-Keys = dict[str, tuple[bytes, int]]
+type Keys = dict[str, tuple[bytes, int]]
 KEYS: Keys = {
     "a": (b"1", 0),
     "a/b": (b"two\nlines", 42),

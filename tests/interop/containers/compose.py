@@ -2,7 +2,7 @@
 
 import contextlib
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +20,7 @@ MEMBERS = {"compose.yaml": ["client", "server-1", "server-2", "server-3"], "comp
 
 
 @contextlib.contextmanager
-def machine_with(archive: Path) -> Iterator[Machine]:
+def machine_with(archive: Path) -> Generator[Machine]:
     """Adds the logs of all containers to a failure."""
     with machines() as [machine]:
         machine.podman("load", "--input", archive)

@@ -15,9 +15,9 @@ import resource
 import shutil
 import subprocess
 import tarfile
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Generator, Mapping
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import psutil
 import pytest
@@ -26,8 +26,6 @@ from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
 from ..stack.isolation import FIRST_PROCESS, NAMESPACES, Arguments, in_namespaces, own_directory, require_namespaces
-
-Kind = TypeVar("Kind", bound="Machine")
 
 HERE: Final = Path(__file__).parent
 ENCLOSE: Final = (str(HERE / "enclose"),)
@@ -60,7 +58,7 @@ def machines(count: int = 1) -> contextlib.AbstractContextManager[list[Machine]]
 
 
 @contextlib.contextmanager
-def machines_of(kind: type[Kind], count: int = 1) -> Iterator[list[Kind]]:
+def machines_of[Kind: "Machine"](kind: type[Kind], count: int = 1) -> Generator[list[Kind]]:
     """Starts machines whose engines answer. Use it once in a test, and call ``own_directory`` before it."""
     directory = own_directory()
     _ip(f"link add {BRIDGE} type bridge", f"address add {NETWORK}.1/24 dev {BRIDGE}", f"link set {BRIDGE} up")

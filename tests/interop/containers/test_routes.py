@@ -2,7 +2,7 @@
 
 import contextlib
 import ctypes
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Sequence
 from pathlib import Path
 
 import pytest
@@ -27,7 +27,7 @@ CASES = (
 
 
 @contextlib.contextmanager
-def in_network(namespace: Path) -> Iterator[None]:
+def in_network(namespace: Path) -> Generator[None]:
     """Moves this thread into a network namespace of the test."""
     enter = ctypes.CDLL(None).setns
     with Path("/proc/thread-self/ns/net").open() as before, namespace.open() as other:

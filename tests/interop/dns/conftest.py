@@ -4,7 +4,7 @@ import json
 import sys
 import urllib.error
 import urllib.request
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -54,7 +54,7 @@ class Agents:
 
 
 @contextmanager
-def running(program: str, file: Path, dns_config: Mapping[str, Any]) -> Iterator[Agent]:
+def running(program: str, file: Path, dns_config: Mapping[str, Any]) -> Generator[Agent]:
     """An agent for development with the same configuration as the others."""
     file.write_text(json.dumps({"alt_domain": "alt", "dns_config": {**DNS_CONFIG, **dns_config}}))
     with running_consul("-dev", f"-config-file={file}", node="main", host=HOST, program=[program]) as agent:

@@ -2,7 +2,7 @@
 
 import asyncio
 import json
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -50,7 +50,7 @@ POST default {}
 
 
 @contextmanager
-def consul(directory: Path) -> Iterator[Server]:
+def consul(directory: Path) -> Generator[Server]:
     """A server on ``directory``, with the management token ``MASTER``."""
     flags = ("-server", "-bootstrap", f"-data-dir={directory}", f"-hcl={SETTINGS}")
     with running_consul(*flags, host=HOST, token=MASTER, ready=knows_token) as agent:

@@ -7,7 +7,7 @@ import json
 import os
 import signal
 import tempfile
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
@@ -192,7 +192,7 @@ class Cluster:
 
 
 @contextlib.asynccontextmanager
-async def running_cluster(keys: tuple[bytes, ...] = ()) -> AsyncIterator[Cluster]:
+async def running_cluster(keys: tuple[bytes, ...] = ()) -> AsyncGenerator[Cluster]:
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as directory:
         cluster = Cluster(Path(directory), keys)
         try:

@@ -2,7 +2,7 @@
 
 import os
 import shutil
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -39,7 +39,7 @@ def pointed(program: Program, address: str, token: str = "", authority: Path | N
 
 
 @contextmanager
-def running(program: Program, directory: Path, *arguments: str) -> Iterator[Running]:
+def running(program: Program, directory: Path, *arguments: str) -> Generator[Running]:
     """With the arguments ``"key", KEY``, it prints ``KEY = VALUE`` or ``KEY does not exist``: at once, and after each change."""
     process = Running(program, directory, arguments)
     try:

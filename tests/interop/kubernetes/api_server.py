@@ -4,7 +4,7 @@ those would. The fixture ``api_server`` shares one server among the tests of thi
 import os
 import shutil
 import subprocess
-from collections.abc import Iterator, Mapping
+from collections.abc import Generator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from datetime import UTC, datetime
 from pathlib import Path
@@ -51,7 +51,7 @@ class ApiServer(NamedTuple):
 
 
 @contextmanager
-def running(directory: Path) -> Iterator[ApiServer]:
+def running(directory: Path) -> Generator[ApiServer]:
     if not ((PROGRAMS / "kube-apiserver").exists() and shutil.which("etcd")):
         pytest.skip("needs etcd, and kube-apiserver from tests/interop/kubernetes/install")
     now = datetime.now(UTC)

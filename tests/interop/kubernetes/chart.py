@@ -17,7 +17,7 @@ NAMESPACE = "chart"
 SERVERS = f"rostra-server.{NAMESPACE}.svc"
 REPLICAS = "--set=dnsReplicas.enabled=true,gatewayReplicas.enabled=true"
 
-Objects = dict[str, Any]
+type Objects = dict[str, Any]
 """By ``KIND/NAME``."""
 
 

@@ -81,7 +81,7 @@ VARIANTS = {
     "everything": (f"--set-json={json.dumps(EVERYTHING)}",),
 }
 variants = pytest.mark.parametrize("variant", VARIANTS)
-Secrets = dict[str, dict[str, str]]
+type Secrets = dict[str, dict[str, str]]
 
 
 def objects_of(variant: str) -> Objects:

@@ -7,7 +7,7 @@ import socketserver
 import struct
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Generator
 from concurrent import futures
 from pathlib import Path
 
@@ -127,7 +127,7 @@ class UnixServer(socketserver.ThreadingMixIn, socketserver.UnixStreamServer):
 
 
 @contextlib.contextmanager
-def serving(server: socketserver.BaseServer) -> Iterator[int]:
+def serving(server: socketserver.BaseServer) -> Generator[int]:
     """In a thread; its port, where it has one."""
     threading.Thread(target=server.serve_forever, daemon=True).start()
     try:
@@ -138,25 +138,25 @@ def serving(server: socketserver.BaseServer) -> Iterator[int]:
 
 
 @contextlib.contextmanager
-def web() -> Iterator[int]:
+def web() -> Generator[int]:
     with serving(http.server.ThreadingHTTPServer((HOST, 0), Web)) as port:
         yield port
 
 
 @contextlib.contextmanager
-def raw() -> Iterator[int]:
+def raw() -> Generator[int]:
     with serving(TcpServer((HOST, 0), Raw)) as port:
         yield port
 
 
 @contextlib.contextmanager
-def docker(path: Path) -> Iterator[None]:
+def docker(path: Path) -> Generator[None]:
     with serving(UnixServer(str(path), Docker)):
         yield
 
 
 @contextlib.contextmanager
-def grpc_health() -> Iterator[int]:
+def grpc_health() -> Generator[int]:
     server = grpc.server(futures.ThreadPoolExecutor(4))
     servicer = health.HealthServicer()
     servicer.set("sick", health_pb2.HealthCheckResponse.NOT_SERVING)
@@ -171,7 +171,7 @@ def grpc_health() -> Iterator[int]:
 
 
 @contextlib.contextmanager
-def silent() -> Iterator[int]:
+def silent() -> Generator[int]:
     """Takes connections and says nothing."""
     with socket.socket() as listener:
         listener.bind((HOST, 0))
@@ -180,7 +180,7 @@ def silent() -> Iterator[int]:
 
 
 @contextlib.contextmanager
-def closed() -> Iterator[int]:
+def closed() -> Generator[int]:
     """A port that is taken and on which nobody listens."""
     with socket.socket() as held:
         held.bind((HOST, 0))

@@ -4,7 +4,7 @@ import os
 import signal
 import subprocess
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
@@ -62,7 +62,7 @@ class Counters:
 
 
 @contextmanager
-def counting(token: str, agents: Sequence[str]) -> Iterator[Counters]:
+def counting(token: str, agents: Sequence[str]) -> Generator[Counters]:
     """One thread at each agent. The key ``locks/count`` must have a number."""
     counters = Counters(token)
     threads = [threading.Thread(target=counters.compete, args=(agent,)) for agent in agents]
@@ -77,7 +77,7 @@ def counting(token: str, agents: Sequence[str]) -> Iterator[Counters]:
 
 
 @contextmanager
-def consul_locks(token: str, agents: Sequence[str], directory: Path) -> Iterator[Path]:
+def consul_locks(token: str, agents: Sequence[str], directory: Path) -> Generator[Path]:
     """``consul lock`` again and again at each agent. Yields a file with a line for each hold: ``alone`` or ``TWO``."""
     (directory / "holds").touch()
     environment = {"PATH": os.environ["PATH"], "CONSUL_HTTP_TOKEN": token, "HOLDER": HOLDER}

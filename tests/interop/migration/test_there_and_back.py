@@ -1,7 +1,7 @@
 """A real Consul cluster with access control, under Vault, Nomad and programs that compete for locks, moves to rostra and back. The commands
 are those of the guide."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator
 from contextlib import ExitStack, closing, contextmanager
 
 import pytest
@@ -118,7 +118,7 @@ def assert_all_works(vault: Vault, counters: Counters, narrow: str, secrets: dic
 
 
 @contextmanager
-def logs_of_failures(guide: Guide) -> Iterator[None]:
+def logs_of_failures(guide: Guide) -> Generator[None]:
     try:
         yield
     except BaseException as error:

@@ -3,7 +3,7 @@
 import sqlite3
 import subprocess
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Generator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any, Final
@@ -68,7 +68,7 @@ class Glewlwyd(Provider):
         page.get_by_role("button", name="Continue").click()
 
     @contextmanager
-    def session(self, user: str) -> Iterator[httpx.Client]:
+    def session(self, user: str) -> Generator[httpx.Client]:
         with httpx.Client(base_url=f"{self.origin}/api", trust_env=False, verify=False, timeout=60) as client:
             client.post("/auth/", json={"username": user, "password": PASSWORD}).raise_for_status()
             yield client
@@ -87,7 +87,7 @@ class Glewlwyd(Provider):
 @contextmanager
 def running_glewlwyd(
     redirect_uris: Sequence[str], users: Mapping[str, Mapping[str, Any]] = USERS, *, host: str = "127.0.0.1"
-) -> Iterator[Glewlwyd]:
+) -> Generator[Glewlwyd]:
     """Runs the provider until the end of the block, or skips the test."""
     if not ROOT.is_dir():
         pytest.skip("needs Glewlwyd: run tests/interop/oidc/install")

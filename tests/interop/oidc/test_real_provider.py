@@ -5,7 +5,7 @@ import re
 import shlex
 import socket
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -201,7 +201,7 @@ def test_the_commands_of_the_guide_give_the_role(company: Company, tmp_path: Pat
 @contextmanager
 def logging_in(
     company: Company, directory: Path, at: int = 0, program: Program | None = None
-) -> Iterator[tuple[subprocess.Popen[str], str]]:
+) -> Generator[tuple[subprocess.Popen[str], str]]:
     """``rostra login``, and the address that it shows."""
     program, server = program or this_rostra(), company.fleet.servers[at]
     flags = [

@@ -6,7 +6,7 @@ import pwd
 import signal
 import subprocess
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Generator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, Final
@@ -124,7 +124,7 @@ class Member:
 
 
 @contextmanager
-def members(consul: str | Sequence[str], hosts: Sequence[str], api_port: int = 0) -> Iterator[Sequence[Member]]:
+def members(consul: str | Sequence[str], hosts: Sequence[str], api_port: int = 0) -> Generator[Sequence[Member]]:
     """One on each host, not started yet; killed at the end. Their logs are added to whatever goes wrong. ``consul`` is the agent of
     all, or one agent for each."""
     agents = [consul] * len(hosts) if isinstance(consul, str) else consul

@@ -1,7 +1,7 @@
 """Observes Patroni's DNS names and leader lock."""
 
 import threading
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Generator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
@@ -9,11 +9,11 @@ from tests.process.harness.defaults import SOON_S
 from tests.process.harness.machines import Machine
 from tests.support.waiting import eventually
 
-Names = Mapping[str, Sequence[str]]
+type Names = Mapping[str, Sequence[str]]
 
 
 @contextmanager
-def always_in_dns(witness: Machine, names: Names) -> Iterator[None]:
+def always_in_dns(witness: Machine, names: Names) -> Generator[None]:
     """Asks 20 times a second during the block. Every response must be right."""
     done = threading.Event()
 

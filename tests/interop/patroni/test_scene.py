@@ -9,7 +9,7 @@ import re
 import signal
 import socket
 import subprocess
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Generator, Mapping, Sequence
 from contextlib import contextmanager
 
 import pytest
@@ -69,7 +69,7 @@ def test_a_database_and_an_external_node_stay_in_dns_while_every_agent_restarts(
 
 
 @contextmanager
-def database(cluster: SecureCluster, machines: Sequence[Machine]) -> Iterator[Sequence[Member]]:
+def database(cluster: SecureCluster, machines: Sequence[Machine]) -> Generator[Sequence[Member]]:
     """A member on each machine. The first one leads."""
     recipe = from_guide('scope: "shop"').replace("TOKEN", grant_by_guide(cluster, "shop-db").token)
     with members([each.api.address for each in machines], [each.host for each in machines], api_port=8008) as both:

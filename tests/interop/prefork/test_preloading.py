@@ -6,7 +6,7 @@ import socket
 import subprocess
 import sys
 import sysconfig
-from collections.abc import Container, Iterator
+from collections.abc import Container, Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
@@ -80,7 +80,7 @@ def test_gunicorn_with_gevent(listener: socket.socket, at_import: str) -> None:
 
 
 @contextmanager
-def serving(command: list[str], listener: socket.socket, at_import: str) -> Iterator[subprocess.Popen[bytes]]:
+def serving(command: list[str], listener: socket.socket, at_import: str) -> Generator[subprocess.Popen[bytes]]:
     # uWSGI has its own Python. The client needs only the standard library.
     paths = f"{Path(__file__).parent}:{Path(rostra.client.__file__).parents[2]}"
     with Client() as client:

@@ -5,7 +5,7 @@ import os
 import shutil
 import signal
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator
 
 import pytest
 
@@ -51,7 +51,7 @@ class NameServer:
 
 
 @contextlib.contextmanager
-def balancer(proxy: str, *, timeout: str = "11m") -> Iterator[NameServer]:
+def balancer(proxy: str, *, timeout: str = "11m") -> Generator[NameServer]:
     """Starts the proxy before the name ``gateway`` exists. Adds the proxy's log to a failure."""
     names = NameServer()
     file = own_directory() / "proxy.conf"

@@ -7,7 +7,7 @@ import os
 import shutil
 import subprocess
 import threading
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -39,7 +39,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SecureCluster]
 
 
 @contextmanager
-def instance(cluster: SecureCluster, name: str) -> Iterator[None]:
+def instance(cluster: SecureCluster, name: str) -> Generator[None]:
     """Runs a passing instance of ``web`` that answers with its name."""
 
     class Handler(BaseHTTPRequestHandler):
@@ -63,7 +63,7 @@ def instance(cluster: SecureCluster, name: str) -> Iterator[None]:
 
 
 @contextmanager
-def proxy(cluster: SecureCluster, program: str, directory: Path) -> Iterator[httpx.Client]:
+def proxy(cluster: SecureCluster, program: str, directory: Path) -> Generator[httpx.Client]:
     """Runs the program with its recipe, on loopback and with the ports of this test."""
     page, language, arguments = RECIPES[program]
     (text,) = (block.text for block in blocks(GUIDES / page) if block.language == language)

@@ -6,7 +6,7 @@ With ``STACK_AGENT=consul`` that server is the real Consul, to check a test.
 import json
 import os
 import shlex
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import AbstractContextManager, closing, contextmanager
 from typing import Final
 
@@ -43,7 +43,7 @@ def grant_by_guide(cluster: SecureCluster, name: str) -> Grant:
 
 
 @contextmanager
-def agent_for(program: str, has_acl: bool) -> Iterator[tuple[Api, str]]:
+def agent_for(program: str, has_acl: bool) -> Generator[tuple[Api, str]]:
     """Yields the agent's API, which may do everything, and the program's token from ``rostra grant``."""
     if has_acl:
         with cluster_of_init() as cluster:
@@ -54,7 +54,7 @@ def agent_for(program: str, has_acl: bool) -> Iterator[tuple[Api, str]]:
 
 
 @contextmanager
-def running_agent(*, is_consul: bool = False) -> Iterator[Api]:
+def running_agent(*, is_consul: bool = False) -> Generator[Api]:
     """Yields the API of a server without access control."""
     directory = own_directory() / "agent"
     directory.mkdir()

@@ -1,6 +1,6 @@
 """Servers, and two gateway replicas behind HAProxy, in an ``@isolated`` test. HAProxy has the usual ports of an agent."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Sequence
 from contextlib import contextmanager
 
 import httpx
@@ -90,7 +90,7 @@ class Balanced:
 
 
 @contextmanager
-def balanced(*, is_secure: bool, servers: int = 1, replica_flags: Sequence[str] = ()) -> Iterator[Balanced]:
+def balanced(*, is_secure: bool, servers: int = 1, replica_flags: Sequence[str] = ()) -> Generator[Balanced]:
     """The logs of all processes are added to whatever goes wrong."""
     ports = Ports(http=8500, dns=8600, grpc=8502, server=8300, serf_lan=8301, serf_wan=8302)
     with site_in(own_directory() / "cluster", ports=ports) as site:

@@ -13,11 +13,9 @@ import sys
 import tempfile
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Final, ParamSpec
+from typing import Final
 
 import pytest
-
-Arguments = ParamSpec("Arguments")
 
 ROOT: Final = Path(__file__).parents[3]
 BINARIES: Final = Path(os.environ.get("ROSTRA_STACK") or "/opt/rostra-stack", "bin")
@@ -27,12 +25,14 @@ FIRST_PROCESS: Final = ("sh", "-c", 'ip link set lo up && "$@"; exit $?', "sh")
 DIRECTORY_VARIABLE: Final = "ROSTRA_ISOLATED_FOLDER"
 
 
-def isolated(test: Callable[Arguments, None]) -> Callable[Arguments, None]:
+def isolated[**Arguments](test: Callable[Arguments, None]) -> Callable[Arguments, None]:
     """Decorates a test: another pytest runs it in the namespaces. Its fixtures also run outside, so they must not start anything."""
     return in_namespaces(test, _require_programs)
 
 
-def in_namespaces(test: Callable[Arguments, None], prepare: Callable[[], object], through: Sequence[str] = ()) -> Callable[Arguments, None]:
+def in_namespaces[**Arguments](
+    test: Callable[Arguments, None], prepare: Callable[[], object], through: Sequence[str] = ()
+) -> Callable[Arguments, None]:
     """Like ``isolated``, for other programs. ``prepare`` runs outside, and may skip. ``through`` is a command that starts pytest inside."""
 
     @functools.wraps(test)

@@ -230,7 +230,7 @@ def check_ports_of_replicas(app: App) -> str:
     return "the same published port for checks"
 
 
-Form = Callable[[App], None]
+type Form = Callable[[App], None]
 BASES: Final = (
     plain, plain, default_service_by_name, one_service, service_with_the_catalogs_name, service_without_port, two_services, health_check,
     without_compose, behind_vpn,

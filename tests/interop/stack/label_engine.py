@@ -11,11 +11,9 @@ import threading
 from collections.abc import Coroutine, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from .label_cases import OVERLAY, Box
-
-Result = TypeVar("Result")
 
 PRIVATE: Final = " privately"
 """Ends the response of a listener that no other machine could reach."""
@@ -31,7 +29,7 @@ class Listeners:
         self._loop = asyncio.new_event_loop()
         threading.Thread(target=self._loop.run_forever, daemon=True).start()
 
-    def call(self, work: Coroutine[Any, Any, Result]) -> Result:
+    def call[Result](self, work: Coroutine[Any, Any, Result]) -> Result:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result()
 
     def add(self, name: str, address: str, port: str, note: str = "") -> None:

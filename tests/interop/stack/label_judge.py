@@ -8,7 +8,7 @@ import itertools
 import json
 import re
 import socket
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Generator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Final, Protocol
@@ -24,7 +24,7 @@ from .label_cases import SLOTS, Box, Case
 from .label_engine import PRIVATE, Listeners
 from .programs import LIMIT_S, Daemon
 
-Results = dict[str, set[str]]
+type Results = dict[str, set[str]]
 """The different answers to each request."""
 
 TOKEN: Final = "3f0c7a1e-52d4-4b69-8a37-c19e6d2b7f05"
@@ -95,7 +95,7 @@ class Judge:
         self._rounds = itertools.count()
 
     @contextlib.contextmanager
-    def running(self, engine: Engine, *programs: Program) -> Iterator[None]:
+    def running(self, engine: Engine, *programs: Program) -> Generator[None]:
         """Runs one agent on each machine, with access control. The first is the server."""
         self._engine = engine
         server = engine.machines[0][0]

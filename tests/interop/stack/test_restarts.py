@@ -48,7 +48,7 @@ async def main():
 asyncio.run(main())
 """
 
-Judge = Callable[[], bool]
+type Judge = Callable[[], bool]
 """Says whether a program has led without a break."""
 
 

@@ -1,7 +1,7 @@
 """gRPC calls that report whether a port accepted them."""
 
 import queue
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
@@ -13,13 +13,13 @@ from rostra.xds.resources import ENDPOINTS, METHOD, SERVICE
 
 CONSENSUS, GOSSIP = "/rostra.v1.ConsensusService/", "/rostra.v1.GossipService/"
 REFUSED: Final = "PERMISSION_DENIED"
-Certificate = tuple[Path, Path, Path]
+type Certificate = tuple[Path, Path, Path]
 """The files of the authority, the certificate and its key."""
 LIMIT_S = 30.0
 
 
 @contextmanager
-def kept_open(method: Any, *requests: Any, **options: Any) -> Iterator[Any]:
+def kept_open(method: Any, *requests: Any, **options: Any) -> Generator[Any]:
     """A stream whose client sends these requests, and does not close its side."""
     outbox: queue.SimpleQueue[Any] = queue.SimpleQueue()
     for request in requests:

@@ -3,7 +3,7 @@ DNS and waiting queries use them."""
 
 import json
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Generator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 
@@ -28,7 +28,7 @@ SOON_S = 20.0
 
 
 @contextmanager
-def waiting(node, secret: str, path: str) -> Iterator[Future[httpx.Response]]:
+def waiting(node, secret: str, path: str) -> Generator[Future[httpx.Response]]:
     """A blocking query that has begun to wait."""
     before, index = waits(node), index_of(ask(node, secret, path))
     with ThreadPoolExecutor(1) as pool:

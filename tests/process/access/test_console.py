@@ -1,7 +1,7 @@
 """The console shows what the token may read, and nothing once the token is deleted."""
 
 import json
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from contextlib import contextmanager
 from typing import Any
 
@@ -92,7 +92,7 @@ def test_every_answer_says_what_the_token_may_hide_whatever_exists(fleet: Guarde
 
 
 @contextmanager
-def stream(node: Deployment, secret: str, name: str = "services") -> Iterator[tuple[Any, Iterator[str]]]:
+def stream(node: Deployment, secret: str, name: str = "services") -> Generator[tuple[Any, Iterator[str]]]:
     """The first response in the stream of a list, and the lines after it."""
     url, headers = f"http://{node.api.address}/v1/console/watch?list={name}", {"X-Consul-Token": secret}
     with httpx.stream("GET", url, headers=headers, timeout=30, **PLAIN) as response:

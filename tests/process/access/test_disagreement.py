@@ -2,7 +2,7 @@
 
 import base64
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
@@ -294,7 +294,7 @@ def test_with_servers_of_the_last_version_the_token_still_decides(tmp_path: Path
 
 
 @contextmanager
-def started(node: Deployment, without: Sequence[str]) -> Iterator[Deployment]:
+def started(node: Deployment, without: Sequence[str]) -> Generator[Deployment]:
     """The node, with the ``acl`` block in all processes but these."""
     node.commands = {name: [*command, ENCRYPT, *([] if name in without else [ON])] for name, command in node.commands.items()}
     try:

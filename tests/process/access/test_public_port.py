@@ -3,7 +3,7 @@
 import json
 import socket
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -44,7 +44,7 @@ DENIED, UNAVAILABLE = grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNAVAIL
 
 
 @contextmanager
-def unmentioned(directory: Path, *flags: str, is_split: bool = False) -> Iterator[Deployment]:
+def unmentioned(directory: Path, *flags: str, is_split: bool = False) -> Generator[Deployment]:
     """A node whose settings do not name the gRPC port."""
     if is_split:
         ports, commands = (six := six_processes(directory)).ports, dict(six.commands)

@@ -4,7 +4,7 @@ import codecs
 import json
 import subprocess
 import uuid
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -37,7 +37,7 @@ def released() -> Program:
 
 
 @contextmanager
-def running(*nodes: Deployment) -> Iterator[None]:
+def running(*nodes: Deployment) -> Generator[None]:
     """Starts nodes that have no token yet."""
     try:
         for node in nodes:

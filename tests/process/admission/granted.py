@@ -1,7 +1,7 @@
 """A cluster of ``rostra init`` with clients, and tokens from ``rostra grant -program``: what a program meets by the guide."""
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
@@ -50,7 +50,7 @@ class SecureCluster:
 @contextmanager
 def secure_cluster(
     directory: Path, *flags: str, servers: int = 1, client_host: str = "", ports: Ports | None = None
-) -> Iterator[SecureCluster]:
+) -> Generator[SecureCluster]:
     """``flags`` are for every agent. The agents' logs are added to whatever goes wrong."""
     with site_in(directory, *flags, ports=ports) as site:
         try:

@@ -2,7 +2,7 @@
 
 import itertools
 import threading
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import contextmanager
 
 import httpx
@@ -15,7 +15,7 @@ PATIENT = '-hcl=performance { rpc_hold_timeout = "25s" }'
 
 
 @contextmanager
-def load_on(machine: Machine) -> Iterator[None]:
+def load_on(machine: Machine) -> Generator[None]:
     """Writes and reads without a break. No request may fail."""
     api, done, failures = Api(machine.api.address), threading.Event(), []
     api.act_for(machine.api.token)

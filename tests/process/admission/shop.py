@@ -2,7 +2,7 @@
 
 import itertools
 import threading
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import contextmanager
 
 from tests.process.harness.defaults import SOON_S
@@ -20,7 +20,7 @@ def offer(agent: Machine, token: str) -> None:
 
 
 @contextmanager
-def traffic(agent: Machine, token: str) -> Iterator[list[set[str]]]:
+def traffic(agent: Machine, token: str) -> Generator[list[set[str]]]:
     """Writes, reads and asks DNS without a break. No request may fail, and the agent's own instance is in every response. Yields the
     responses of DNS so far."""
     api, done, failures, responses = Api(agent.api.address), threading.Event(), [], []

@@ -1,7 +1,7 @@
 """A refusal preserves no good news, and the lack of a server is no refusal: a server and a client of ``rostra init``."""
 
 import json
-from collections.abc import Iterator
+from collections.abc import Generator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
@@ -37,7 +37,7 @@ WATCHES = {
 
 
 @contextmanager
-def cluster(directory: Path, *client_flags: str, server_program=None) -> Iterator[tuple[Site, Machine, Machine]]:
+def cluster(directory: Path, *client_flags: str, server_program=None) -> Generator[tuple[Site, Machine, Machine]]:
     with site_in(directory) as site:
         server, client = site.machine("server"), site.machine("client")
         site.program = server_program or site.program

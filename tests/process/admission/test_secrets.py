@@ -2,7 +2,7 @@
 
 import json
 import threading
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -38,7 +38,7 @@ def living(machine: Machine) -> set[str]:
 
 
 @contextmanager
-def traffic_on(machine: Machine) -> Iterator[None]:
+def traffic_on(machine: Machine) -> Generator[None]:
     """Writes, reads and DNS, none of which may fail."""
     done, responses = threading.Event(), []
 

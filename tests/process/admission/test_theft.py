@@ -5,7 +5,7 @@ import json
 import shutil
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -105,7 +105,7 @@ def leads(server: Machine, desk: Machine) -> bool:
 
 
 @contextmanager
-def returning(machine: Machine, *flags: str) -> Iterator[None]:
+def returning(machine: Machine, *flags: str) -> Generator[None]:
     """The machine asks for admission again and again, each time with a new name and a new data directory."""
     done = threading.Event()
 

@@ -1,7 +1,7 @@
 """Programs without an agent, and three servers: who lives stays in the catalog whichever server dies, and who dies leaves it."""
 
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -23,7 +23,7 @@ BOUND_S = GRACE_S * 4 / 3
 SLACK_S = 1.5
 """For the write that removes it, and for the test to see it."""
 
-Start = Callable[[str], Running]
+type Start = Callable[[str], Running]
 
 
 @pytest.fixture(scope="module")
@@ -64,7 +64,7 @@ def server_of(servers: Site, process: Running) -> Machine | None:
 
 
 @contextmanager
-def a_grace_period(servers: Site, start: Start, name: str) -> Iterator[None]:
+def a_grace_period(servers: Site, start: Start, name: str) -> Generator[None]:
     """Begins with the death of a program, and ends when that is removed: for a living one, enough time to be removed too."""
     start(name).kill()
     yield

@@ -1,6 +1,6 @@
 """A gRPC proxy with TLS in front of a server's port 8300. It notes the kind of each message that agents send."""
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
@@ -84,7 +84,7 @@ def _watch_kind(request: WatchRequest) -> str:
 
 
 @contextmanager
-def recording(outside: str, inside: str, certificates: Path) -> Iterator[Recorder]:
+def recording(outside: str, inside: str, certificates: Path) -> Generator[Recorder]:
     """Listens at ``outside`` for the server at ``inside``. ``certificates`` has the files of ``rostra tls``, for a server and a client."""
 
     def pair(kind: str) -> tuple[bytes, bytes]:

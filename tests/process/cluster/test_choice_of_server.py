@@ -5,7 +5,7 @@ Three servers and two clients, on hosts of their own, with access control. With 
 
 import contextlib
 import uuid
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
@@ -92,7 +92,7 @@ def names(nodes: Sequence[Node]) -> list[str]:
 
 
 @contextlib.contextmanager
-def only_with(server: Node, clients: Sequence[Node], fleet: Fleet, lan: Lan) -> Iterator[None]:
+def only_with(server: Node, clients: Sequence[Node], fleet: Fleet, lan: Lan) -> Generator[None]:
     """The clients are at this server, and reach no other."""
     links = [(client.node, other.node) for client in clients for other in fleet.servers if other is not server]
     for link in links:

@@ -2,7 +2,7 @@
 
 import shutil
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
@@ -77,7 +77,7 @@ class Scene:
 
 
 @contextmanager
-def scene_in(directory: Path, form: str, *flags: str, prepare: Callable[[Node], None] = lambda client: None) -> Iterator[Scene]:
+def scene_in(directory: Path, form: str, *flags: str, prepare: Callable[[Node], None] = lambda client: None) -> Generator[Scene]:
     fleet = Fleet(directory, form, block=BLOCK, servers=1, flags=[ACL], token=ROOT)
     server = fleet.servers[0]
     server.commands = {name: [*command, *flags] for name, command in server.commands.items()}

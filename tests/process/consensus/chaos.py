@@ -4,7 +4,7 @@ done."""
 import contextlib
 import random
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Generator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
@@ -19,7 +19,7 @@ ON_ETCD: Final = pytest.mark.interop("etcd", "etcdctl")
 
 
 @contextmanager
-def on(engine: str, directory: Path, seed: int, count: int = 3, flags: Sequence[str] = (), **where: Any) -> Iterator[tuple[Site, Chaos]]:
+def on(engine: str, directory: Path, seed: int, count: int = 3, flags: Sequence[str] = (), **where: Any) -> Generator[tuple[Site, Chaos]]:
     """Servers that have not started yet, and what will happen to them. ``engine``: where their log is."""
     if engine == "raft":
         servers = servers_in(directory, count, flags, **where)

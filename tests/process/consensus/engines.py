@@ -1,7 +1,7 @@
 """Three servers that have the replicated log and nothing else, on each engine."""
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncGenerator, Generator, Sequence
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -64,7 +64,7 @@ class Server:
         self.process.kill()
 
     @asynccontextmanager
-    async def client(self) -> AsyncIterator[ConsensusClient]:
+    async def client(self) -> AsyncGenerator[ConsensusClient]:
         async with connect(self.address) as channel:
             yield ConsensusClient(channel, CLIENT)
 
@@ -147,7 +147,7 @@ class Cluster:
 
 
 @contextmanager
-def running(engine: str, directory: Path, etcd_flags: Sequence[str] = ()) -> Iterator[Cluster]:
+def running(engine: str, directory: Path, etcd_flags: Sequence[str] = ()) -> Generator[Cluster]:
     """A cluster on that engine."""
     with ExitStack() as stack:
         flags: list[str] = []

@@ -41,7 +41,7 @@ class Said:
     number: int
 
 
-Step = Written | Synced | Said
+type Step = Written | Synced | Said
 
 
 def record(command: Sequence[str], directory: Path, trace: Path) -> list[Step]:

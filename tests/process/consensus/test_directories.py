@@ -4,7 +4,7 @@ And a server whose log is gone: it has forgotten its vote, so it is another memb
 import asyncio
 import shutil
 import time
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -37,7 +37,7 @@ def original(servers: Site) -> Machine:
 
 
 @contextmanager
-def running_copy(original: Machine, name: str, servers: Site, directory: Path) -> Iterator[Machine]:
+def running_copy(original: Machine, name: str, servers: Site, directory: Path) -> Generator[Machine]:
     """Of what the original had on disk at one moment, under another address."""
     copy = Machine(servers, name, COPY_HOST, directory, [*original.flags, f"-retry-join={original.lan}"])
     original.kill()

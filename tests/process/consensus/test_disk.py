@@ -6,7 +6,7 @@ import shutil
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -37,7 +37,7 @@ def may_mount() -> bool:
 
 
 @contextmanager
-def server(directory: Path, before: list[str]) -> Iterator[tuple[Running, Api]]:
+def server(directory: Path, before: list[str]) -> Generator[tuple[Running, Api]]:
     """A server that is alone, started by the command ``before``."""
     ports = Ports.free(HOST)
     ours = this_rostra()

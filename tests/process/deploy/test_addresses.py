@@ -14,7 +14,7 @@ from .moving import Server, agreed_leader
 
 pytestmark = pytest.mark.process
 
-Make = Callable[..., Server]
+type Make = Callable[..., Server]
 
 
 @pytest.fixture

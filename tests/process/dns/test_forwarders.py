@@ -4,7 +4,7 @@ says."""
 import os
 import shutil
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -66,7 +66,7 @@ FORWARDERS: dict[str, Callable[[Path, int, int], list[str]]] = {"dnsmasq": dnsma
 
 
 @contextmanager
-def forwarding(name: str, directory: Path, agent: int) -> Iterator[Resolver]:
+def forwarding(name: str, directory: Path, agent: int) -> Generator[Resolver]:
     port = free_port()
     log = directory / "log"
     with log.open("w") as output, subprocess.Popen(FORWARDERS[name](directory, port, agent), stdout=output, stderr=output) as process:

@@ -1,6 +1,6 @@
 """Three servers of rostra whose log is on a real etcd of three members."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
@@ -30,7 +30,7 @@ def on_etcd(directory: Path, cluster: Etcd, flags: Sequence[str] = (), count: in
 
 
 @contextmanager
-def both(directory: Path, flags: Sequence[str] = (), quota_bytes: int = 0) -> Iterator[tuple[Etcd, Site]]:
+def both(directory: Path, flags: Sequence[str] = (), quota_bytes: int = 0) -> Generator[tuple[Etcd, Site]]:
     """Both run until the end."""
     with etcd.started(Etcd(directory, quota_bytes=quota_bytes)) as cluster, machines.started(on_etcd(directory, cluster, flags)) as rostra:
         rostra.wait_for_voters(len(rostra.machines))

@@ -1,7 +1,7 @@
 """Calls to a real etcd cluster while its members fail."""
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
@@ -49,7 +49,7 @@ def member_in_use(etcd: Etcd, members: Members) -> Member:
 @asynccontextmanager
 async def members_of(
     etcd: Etcd, login: Login | None = None, files: Files | None = None, endpoints: Sequence[str] = ()
-) -> AsyncIterator[Members]:
+) -> AsyncGenerator[Members]:
     connect = connect_outside
     if files is not None:
         credentials = grpc.ssl_channel_credentials(files.ca.read_bytes(), files.key.read_bytes(), files.cert.read_bytes())

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
 
 from tests.interop.stack.isolation import in_namespaces, own_directory
@@ -61,7 +61,7 @@ class Targets:
 
 
 @contextlib.contextmanager
-def listening() -> Iterator[Targets]:
+def listening() -> Generator[Targets]:
     own_directory()
     with asyncio.Runner() as runner:
         loop = runner.get_loop()

@@ -4,7 +4,7 @@ import contextlib
 import os
 import shutil
 import subprocess
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Mapping, Sequence
 from pathlib import Path
 from typing import ClassVar, Final
 
@@ -80,7 +80,7 @@ class Agent(Machine):
         return [*self._command, f"-node={self.node}", *where, *self._flags()]
 
     @contextlib.contextmanager
-    def with_disk(self, *, as_volume: bool) -> Iterator[None]:
+    def with_disk(self, *, as_volume: bool) -> Generator[None]:
         """Mounts the data directories. On leaving, kills the processes and discards the directories."""
         with contextlib.ExitStack() as stack:
             for location in self.locations:
@@ -107,7 +107,7 @@ class Agent(Machine):
             self.start()
 
     @contextlib.contextmanager
-    def disk_full(self) -> Iterator[None]:
+    def disk_full(self) -> Generator[None]:
         """No byte is left for anybody on entering."""
         self._fills += 1
         self._fill()

@@ -6,7 +6,7 @@ import itertools
 import json
 import math
 from collections import defaultdict
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from typing import Any, Final
@@ -82,7 +82,7 @@ class Calls:
         return Response(200, "", response.json() if response.body else None, response.index)
 
     @asynccontextmanager
-    async def _connection(self, agent: Agent) -> AsyncIterator[Connection]:
+    async def _connection(self, agent: Agent) -> AsyncGenerator[Connection]:
         idle = self._idle[agent]
         while idle and not idle[-1].is_reusable:
             idle.pop().close()

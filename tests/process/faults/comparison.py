@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import re
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Generator, Sequence
 from typing import Final
 
 from tests.support.pressure import extra_s
@@ -53,7 +53,7 @@ class Comparison:
         """Those of them that the other agents must take for dead."""
 
     @contextlib.contextmanager
-    def without(self, server: Agent, *, is_reachable: bool) -> Iterator[None]:
+    def without(self, server: Agent, *, is_reachable: bool) -> Generator[None]:
         """The other agents must be right although this server cannot do its work."""
         self._disabled, self._unreachable = [server], [] if is_reachable else [server]
         yield

@@ -5,7 +5,7 @@ import json
 import secrets
 import shutil
 import subprocess
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -52,7 +52,7 @@ class Etcd:
         return ["-consensus-engine=etcd", f"-hcl=etcd {{ {self._settings} }}", *endpoints]
 
     @contextlib.contextmanager
-    def running(self) -> Iterator[None]:
+    def running(self) -> Generator[None]:
         with contextlib.ExitStack() as stack:
             for member in self.members:
                 stack.callback(member.kill)

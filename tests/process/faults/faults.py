@@ -8,7 +8,7 @@ import contextlib
 import itertools
 import math
 import signal
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Generator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
 from typing import Final
@@ -189,7 +189,7 @@ class Faults:
             await asyncio.sleep(self._for(strike, 1, 12))
 
     @contextlib.contextmanager
-    def _parted(self, machine: Machine, process: str, others: Sequence[Machine]) -> Iterator[None]:
+    def _parted(self, machine: Machine, process: str, others: Sequence[Machine]) -> Generator[None]:
         """Cuts the links between the host of one process and the hosts of ``others``."""
         own = machine.location_of(process).host.name
         with self._harming_links():
@@ -280,7 +280,7 @@ class Faults:
     # The network
 
     @contextlib.contextmanager
-    def _harming_links(self) -> Iterator[None]:
+    def _harming_links(self) -> Generator[None]:
         """The last of two faults repairs the links of both."""
         self._network_faults += 1
         yield

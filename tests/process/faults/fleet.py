@@ -4,7 +4,7 @@ import contextlib
 import json
 import re
 import shutil
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -98,7 +98,7 @@ class Fleet:
         return [agent for agent in self.serving if agent.is_on]
 
     @contextlib.contextmanager
-    def running(self) -> Iterator[Fleet]:
+    def running(self) -> Generator[Fleet]:
         """Started on entering, with all tokens; ended on leaving, whatever state it is in."""
         with contextlib.ExitStack() as stack:
             stack.enter_context(self.lan.running())
@@ -120,7 +120,7 @@ class Fleet:
             yield self
 
     @contextlib.contextmanager
-    def intruding(self, original: Agent, node: str, *, is_clone: bool) -> Iterator[None]:
+    def intruding(self, original: Agent, node: str, *, is_clone: bool) -> Generator[None]:
         """A second machine runs as ``node``, with the tokens of a client and an instance of its own. Its data directory is empty, or a
         copy."""
         self.intruder = intruder = self._agent(SPARE, original.name, is_server=False)

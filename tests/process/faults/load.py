@@ -4,7 +4,7 @@ look-ups in DNS, tokens that come and go, locks, programs that depend on time, a
 import asyncio
 import itertools
 import random
-from collections.abc import AsyncIterator, Collection, Sequence
+from collections.abc import AsyncGenerator, Collection, Sequence
 from contextlib import asynccontextmanager
 from typing import Final
 
@@ -50,7 +50,7 @@ class Load:
         self._news = asyncio.Event()
 
     @asynccontextmanager
-    async def running(self) -> AsyncIterator[Load]:
+    async def running(self) -> AsyncGenerator[Load]:
         """From entering to leaving."""
         writing = [self._register(), self._register(), self._store(), self._renew_tokens(), *map(self._write, REGISTERS)]
         writing += [self._make_history()]

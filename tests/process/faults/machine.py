@@ -8,7 +8,7 @@ import shutil
 import signal
 import subprocess
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Generator, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -98,7 +98,7 @@ class Machine:
                 log.write(f"{process.output}\n--- the process {name and f'of {name} '}has ended\n")
 
     @contextlib.contextmanager
-    def off(self, *, gently: bool = False) -> Iterator[Sequence[Running]]:
+    def off(self, *, gently: bool = False) -> Generator[Sequence[Running]]:
         """Ends the processes with SIGKILL, and starts new ones on leaving. ``gently`` sends SIGTERM instead, at which a server stops and a
         client leaves; the caller waits for the end of the processes, which are given to it."""
         self.supervise()
@@ -115,7 +115,7 @@ class Machine:
             self.start()
 
     @contextlib.contextmanager
-    def killed(self, name: str) -> Iterator[None]:
+    def killed(self, name: str) -> Generator[None]:
         """Ends one process with SIGKILL, and starts a new one on leaving. The others run on."""
         self.supervise()
         self._kills[name] += 1
@@ -126,7 +126,7 @@ class Machine:
             self._start(name, self.commands()[name])
 
     @contextlib.contextmanager
-    def paused(self, *only: str) -> Iterator[None]:
+    def paused(self, *only: str) -> Generator[None]:
         """All processes, or only those with these names."""
         names = only or tuple(self.commands())
         self._pauses.update(names)
@@ -173,7 +173,7 @@ def hosts_of(machines: Iterable[Machine]) -> list[str]:
 
 
 @contextlib.contextmanager
-def all_of(states: Iterable[contextlib.AbstractContextManager[object]]) -> Iterator[None]:
+def all_of(states: Iterable[contextlib.AbstractContextManager[object]]) -> Generator[None]:
     with contextlib.ExitStack() as stack:
         for state in states:
             stack.enter_context(state)

@@ -7,7 +7,7 @@ rules only leave their problems in the history.
 import asyncio
 import contextlib
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Generator, Mapping, Sequence
 from typing import Final
 
 from tests.support.pressure import extra_s, stretched
@@ -151,7 +151,7 @@ class Scenes:
             await self._expect_trouble([source])
 
     @contextlib.contextmanager
-    def _cut_off(self, strike: Strike, server: Agent, others: Sequence[Machine]) -> Iterator[None]:
+    def _cut_off(self, strike: Strike, server: Agent, others: Sequence[Machine]) -> Generator[None]:
         strike.hit([server])
         self._fleet.lan.partition(hosts_of([server]), hosts_of(each for each in others if each is not server))
         with self._comparison.without(server, is_reachable=False):

@@ -3,11 +3,11 @@
 import math
 import random
 from collections.abc import Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from .mode import INDEPENDENT, TESTED, Mode
 
-Round: TypeAlias = tuple[str, ...]
+type Round = tuple[str, ...]
 """Faults that happen at once; a seed gives one or two. After each round, every agent must respond correctly again."""
 
 PUT_BACK: Final = "put storage back"

@@ -2,7 +2,7 @@
 
 import contextlib
 import threading
-from collections.abc import Iterator
+from collections.abc import Generator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Final
 
@@ -40,7 +40,7 @@ class Services:
         return instance in self.failing
 
     @contextlib.contextmanager
-    def running(self) -> Iterator[None]:
+    def running(self) -> Generator[None]:
         """The address must exist by now."""
         with self._server:
             self._server.server_bind()
@@ -52,7 +52,7 @@ class Services:
                 self._server.shutdown()
 
     @contextlib.contextmanager
-    def failure_of(self, instance: str) -> Iterator[None]:
+    def failure_of(self, instance: str) -> Generator[None]:
         self.failing.add(instance)
         yield
         self.failing.remove(instance)

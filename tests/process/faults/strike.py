@@ -4,7 +4,7 @@ import math
 import random
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Final, TypeVar
+from typing import Final
 
 from ..harness.hardware import Hardware
 from .agent import Agent
@@ -12,8 +12,6 @@ from .machine import Machine
 
 SECOND_AFTER_S: Final = 2.0
 """The second fault of a round begins within this time. That is too soon for autopilot to remove a victim of the first."""
-
-Victim = TypeVar("Victim", bound=Machine)
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +40,7 @@ class Strike:
     began_s: float = math.inf
     repaired_s: float = math.inf
 
-    def hit(self, machines: Sequence[Victim]) -> Sequence[Victim]:
+    def hit[Victim: Machine](self, machines: Sequence[Victim]) -> Sequence[Victim]:
         self.victims = list(machines)
         return machines
 

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import itertools
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from typing import Final
 
 import dns.asyncquery
@@ -102,7 +102,7 @@ class Surroundings:
         return woken_s
 
     @contextlib.asynccontextmanager
-    async def no_node_failing(self, scene: str) -> AsyncIterator[None]:
+    async def no_node_failing(self, scene: str) -> AsyncGenerator[None]:
         """Notes each node whose health changes meanwhile, also for a moment."""
 
         async def health() -> set[tuple[str, int]]:

@@ -4,7 +4,7 @@ import json
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import cache
@@ -28,7 +28,7 @@ PAUSE_S: Final = 0.5
 
 
 @contextmanager
-def running(directory: Path) -> Iterator[Site]:
+def running(directory: Path) -> Generator[Site]:
     """Yields three servers and two clients, once every agent knows both instances and all servers vote."""
     with Site(directory, network="127.0.35") as site:
         site.flags.remove(STABLE_LEADER)

@@ -3,7 +3,7 @@
 import contextlib
 import signal
 import socket
-from collections.abc import Iterator
+from collections.abc import Generator
 from pathlib import Path
 
 import pytest
@@ -37,7 +37,7 @@ def limited(start_dev: Start, tmp_path: Path) -> tuple[Deployment, Path]:
 
 
 @contextlib.contextmanager
-def raw(node: Deployment) -> Iterator[socket.socket]:
+def raw(node: Deployment) -> Generator[socket.socket]:
     with socket.create_connection((HOST, node.ports.http), 10) as connection:
         connection.settimeout(20)
         yield connection

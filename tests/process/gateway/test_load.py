@@ -4,7 +4,7 @@ import base64
 import contextlib
 import re
 import socket
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from pathlib import Path
 
 import grpc
@@ -66,7 +66,7 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Node, Node,
 
 
 @contextlib.contextmanager
-def limited(node: Node, file: Path, limits: str) -> Iterator[None]:
+def limited(node: Node, file: Path, limits: str) -> Generator[None]:
     try:
         file.write_text(f"limits {{ {limits} }}")
         assert node.api.put("/v1/agent/reload").status_code == 200

@@ -1,6 +1,6 @@
 """One node of rostra, whole in one process or in six, behind one interface: the same test code asks both."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Generator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -178,7 +178,7 @@ def dev_services(directory, program: Program | None = None, node="laptop"):
 
 
 @contextmanager
-def dev_consul(directory: Path, *flags: str, node: str = "solo") -> Iterator[Deployment]:
+def dev_consul(directory: Path, *flags: str, node: str = "solo") -> Generator[Deployment]:
     """``consul agent -dev``, for tests that ask it as they ask ``dev_agent``: by ``api`` and ``dns``."""
     with running_consul("-dev", *flags, node=node) as agent:
         deployment = Deployment(directory, node, agent.ports, {})

@@ -5,7 +5,7 @@ import os
 import shutil
 import signal
 import subprocess
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -274,7 +274,7 @@ def run(command: Sequence[str], stdin: str = "") -> str:
 
 
 @contextmanager
-def started(etcd: Etcd) -> Iterator[Etcd]:
+def started(etcd: Etcd) -> Generator[Etcd]:
     """It runs until the end."""
     try:
         etcd.start()

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import shutil
 import subprocess
-from collections.abc import AsyncIterator, Collection
+from collections.abc import AsyncGenerator, Collection
 from typing import Final
 
 from .lan import COMMAND_LIMIT_S, Host
@@ -18,7 +18,7 @@ def reason_against() -> str:
 
 
 @contextlib.asynccontextmanager
-async def forgetting(hosts: Collection[Host], limit_s: int) -> AsyncIterator[None]:
+async def forgetting(hosts: Collection[Host], limit_s: int) -> AsyncGenerator[None]:
     """Drops, in silence, the packets of each TCP connection that was idle for ``limit_s``.
 
     Entering takes that long: the firewall learns the existing connections from their packets.

@@ -7,7 +7,7 @@ address, at which a relay stands.
 import os
 import signal
 import subprocess
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Generator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -198,7 +198,7 @@ class Fleet:
         return ["-retry-interval=1s", *(f"-retry-join={self._advertised(each)}:{self.ports.serf_lan}" for each in others)]
 
     @contextmanager
-    def running(self) -> Iterator[Fleet]:
+    def running(self) -> Generator[Fleet]:
         """Starts the fleet, and stops it at the end."""
         try:
             self.start()

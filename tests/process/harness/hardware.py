@@ -4,7 +4,7 @@ half, in the processes. A state also holds for processes that start meanwhile.""
 import contextlib
 import os
 import struct
-from collections.abc import Iterator
+from collections.abc import Generator
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -30,14 +30,14 @@ class Hardware:
         return replace(program, environment={**program.environment, "PYTHONPATH": path, "TEST_HARDWARE": str(self._file)})
 
     @contextlib.contextmanager
-    def clock_ahead(self, seconds: float) -> Iterator[None]:
+    def clock_ahead(self, seconds: float) -> Generator[None]:
         """The clock steps on entering, and back on leaving. With a negative number, it is behind."""
         self._add(round(seconds * 1e9), 0)
         yield
         self._add(-round(seconds * 1e9), 0)
 
     @contextlib.contextmanager
-    def disk_hanging(self) -> Iterator[None]:
+    def disk_hanging(self) -> Generator[None]:
         """``os.fsync`` and ``os.fdatasync`` do not return."""
         self._add(0, 1)
         yield

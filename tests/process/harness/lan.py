@@ -16,7 +16,7 @@ import shutil
 import socket
 import subprocess
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Generator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
@@ -95,7 +95,7 @@ class Lan:
         }
 
     @contextlib.contextmanager
-    def running(self) -> Iterator[Lan]:
+    def running(self) -> Generator[Lan]:
         """Everything is made on entering, and taken away on leaving."""
         try:
             self._make()

@@ -4,7 +4,7 @@ import re
 import shutil
 import signal
 import subprocess
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Sequence
 from contextlib import contextmanager
 from datetime import datetime
 from pathlib import Path
@@ -275,7 +275,7 @@ def site_in(directory: Path, *flags: str, ports: Ports | None = None) -> Site:
 
 
 @contextmanager
-def site_on_lan(directory: Path, names: Sequence[str]) -> Iterator[Site]:
+def site_on_lan(directory: Path, names: Sequence[str]) -> Generator[Site]:
     """Yields a site with a machine for each name, in a network namespace of its own. It needs root."""
     long_hold = '-hcl=performance { rpc_hold_timeout = "25s" }'
     with Lan(names).running() as lan, Site(directory, QUICK_PROMOTION, long_hold, lan=lan) as site:
@@ -305,7 +305,7 @@ def servers_in(
 
 
 @contextmanager
-def started(site: Site) -> Iterator[Site]:
+def started(site: Site) -> Generator[Site]:
     """Runs all machines of the site, with a leader. Adds their output to any error."""
     with site:
         try:

@@ -6,7 +6,7 @@ import re
 import signal
 import subprocess
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Sequence
 from pathlib import Path
 from typing import IO
 
@@ -98,7 +98,7 @@ class Running:
             eventually(self._is_stopped, END_LIMIT_S, "every thread has stopped")
 
     @contextlib.contextmanager
-    def output_unread(self) -> Iterator[None]:
+    def output_unread(self) -> Generator[None]:
         """Stops reading both outputs and fills their pipes, so that the next write of the process waits."""
         self._may_read.clear()
         try:

@@ -4,7 +4,7 @@ import contextlib
 import os
 import shutil
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Generator
 from pathlib import Path
 from typing import Final
 
@@ -34,7 +34,7 @@ class Volume:
         self._directory = directory
 
     @contextlib.contextmanager
-    def frozen(self) -> Iterator[None]:
+    def frozen(self) -> Generator[None]:
         """Makes every change of a file wait, also in code that is not Python."""
         assert self._directory.is_mount(), "fsfreeze would hit the machine's own file system"
         pipe = subprocess.PIPE

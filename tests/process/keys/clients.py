@@ -136,7 +136,7 @@ class Client:
         return self.rng.choice(self._stores)
 
 
-Work = Callable[[Client, int], Any]
+type Work = Callable[[Client, int], Any]
 
 
 class Clients:

@@ -7,7 +7,7 @@ in the form of Lowe (Testing for linearizability, 2017): calls take effect as la
 import math
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Sequence
-from typing import Generic, NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 
 class Timed(Protocol):
@@ -20,13 +20,11 @@ class Timed(Protocol):
     def ended(self) -> float: ...
 
 
-State = TypeVar("State")
-Call = TypeVar("Call", bound=Timed)
-Step = Callable[[State, Call], State | None]
+type Step[State, Call: Timed] = Callable[[State, Call], State | None]
 """The state after a call that took effect in this state; None if the call cannot have had its response there."""
 
 
-class Possible(NamedTuple, Generic[State]):
+class Possible[State](NamedTuple):
     """A state that is possible at some moment, with the calls under way that took effect before it."""
 
     state: State
@@ -34,7 +32,7 @@ class Possible(NamedTuple, Generic[State]):
     unknown: frozenset[int]
 
 
-def first_unexplained(calls: Sequence[Call], start: State, step: Step[State, Call]) -> Call | None:
+def first_unexplained[Call: Timed, State](calls: Sequence[Call], start: State, step: Step[State, Call]) -> Call | None:
     """The call at whose end no order is left that explains all answers so far; None if the whole history has one."""
     events = sorted(
         [(call.began, 0, number) for number, call in enumerate(calls)]
@@ -53,7 +51,7 @@ def first_unexplained(calls: Sequence[Call], start: State, step: Step[State, Cal
     return None
 
 
-def _in_which(
+def _in_which[State, Call: Timed](
     ended: int, possible: Iterable[Possible[State]], open_calls: dict[int, Call], step: Step[State, Call]
 ) -> list[Possible[State]]:
     """What is possible once the call ``ended`` has taken effect, with any other open calls before it."""
@@ -78,7 +76,7 @@ def _in_which(
     return found.all
 
 
-class _Fewest(Generic[State]):
+class _Fewest[State]:
     """Leaves out what needs more calls of unknown outcome than another way to the same state: whatever follows is possible there too."""
 
     def __init__(self) -> None:

@@ -2,7 +2,7 @@
 
 import base64
 import json
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Generator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
@@ -191,7 +191,7 @@ class GrpcStore:
 
 
 @contextmanager
-def rpc_errors(server: str) -> Iterator[None]:
+def rpc_errors(server: str) -> Generator[None]:
     """Errors of gRPC as errors of a store."""
     try:
         yield

@@ -35,7 +35,7 @@ class Outcome(NamedTuple):
     err: str
 
 
-Kv = Callable[..., Outcome]
+type Kv = Callable[..., Outcome]
 
 
 @pytest.fixture(scope="module")

@@ -1,6 +1,6 @@
 """Two secure clusters on loopback addresses: the reader ``east`` and the provider ``west``. Both use the same node names."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, Final
@@ -113,7 +113,7 @@ class Pair:
 
 
 @contextmanager
-def cluster_in(directory: Path, datacenter: str, size: int = 1, mode: str = "raft", flags: Sequence[str] = ()) -> Iterator[Cluster]:
+def cluster_in(directory: Path, datacenter: str, size: int = 1, mode: str = "raft", flags: Sequence[str] = ()) -> Generator[Cluster]:
     """Starts a cluster, without waiting for it. The logs are written to the directory at the end."""
     directory.mkdir()
     with ExitStack() as stack:
@@ -126,7 +126,7 @@ def cluster_in(directory: Path, datacenter: str, size: int = 1, mode: str = "raf
 
 
 @contextmanager
-def pair_in(directory: Path, size: int = 1, mode: str = "raft", flags: Sequence[str] = ()) -> Iterator[Pair]:
+def pair_in(directory: Path, size: int = 1, mode: str = "raft", flags: Sequence[str] = ()) -> Generator[Pair]:
     """Yields two running clusters without a link. The provider has ``POLICY``, and the services ``web`` and ``billing``."""
     with ExitStack() as stack:
         network = Network()

@@ -4,7 +4,7 @@ import contextlib
 import http.server
 import socket
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from concurrent import futures
 from pathlib import Path
 from typing import Any
@@ -22,7 +22,7 @@ from .targets import Web, statuses
 pytestmark = [pytest.mark.ci, pytest.mark.process]
 
 HOST = "127.0.0.1"
-Start = Callable[..., Deployment]
+type Start = Callable[..., Deployment]
 
 
 @pytest.fixture
@@ -67,7 +67,7 @@ def add(node: Deployment, name: str, **check: Any) -> None:
 
 
 @contextlib.contextmanager
-def removed(node: Deployment, *paths: str) -> Iterator[None]:
+def removed(node: Deployment, *paths: str) -> Generator[None]:
     """Deregisters what a test has registered with a node that others use too."""
     try:
         yield

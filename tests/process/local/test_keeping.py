@@ -18,7 +18,7 @@ from .targets import statuses
 
 pytestmark = pytest.mark.process
 
-Start = Callable[..., Deployment]
+type Start = Callable[..., Deployment]
 
 
 def services(node: Deployment) -> dict[str, int]:

@@ -3,7 +3,7 @@
 import json
 import signal
 import threading
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
@@ -26,7 +26,7 @@ ROOT = "0a0a0a0a-0000-4000-8000-00000000000a"
 
 
 @contextmanager
-def started(node: Deployment) -> Iterator[Deployment]:
+def started(node: Deployment) -> Generator[Deployment]:
     try:
         node.start()
         yield node
@@ -35,7 +35,7 @@ def started(node: Deployment) -> Iterator[Deployment]:
 
 
 @contextmanager
-def web_server(status: int = 200) -> Iterator[tuple[str, list[dict[str, Any]]]]:
+def web_server(status: int = 200) -> Generator[tuple[str, list[dict[str, Any]]]]:
     """Yields the URL, and the requests so far."""
     requests: list[dict[str, Any]] = []
 
@@ -64,7 +64,7 @@ def has_all_of(ours: Any, theirs: Any) -> bool:
         named = {name for name, value in theirs.items() if value} - {"CreateIndex", "ModifyIndex", "ID", "LTime", "Definition", "Proxy"}
         return isinstance(ours, dict) and all(has_all_of(ours.get(name), theirs[name]) for name in named)
     if isinstance(theirs, list):
-        return isinstance(ours, list) and len(ours) == len(theirs) and all(map(has_all_of, ours, theirs))
+        return isinstance(ours, list) and len(ours) == len(theirs) and all(map(has_all_of, ours, theirs, strict=True))
     return bool(ours == theirs)
 
 

@@ -11,7 +11,7 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -43,7 +43,7 @@ def rostra(*arguments: str, code: int = 0) -> str:
 
 
 @contextmanager
-def running(*arguments: str, code: int = 0) -> Iterator[subprocess.Popen[bytes]]:
+def running(*arguments: str, code: int = 0) -> Generator[subprocess.Popen[bytes]]:
     """Runs a command with its output in the file ``log``, and stops it with SIGTERM."""
     with open("log", "wb") as output, subprocess.Popen([*ROSTRA, *arguments], stdout=output, stderr=output) as process:
         try:

@@ -1,7 +1,7 @@
 """Starts twins, and gives them the same management token: one by gRPC, the other by HTTP."""
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from random import Random
@@ -24,7 +24,7 @@ _SAME_ID: Final = '-hcl=node_id = "dddddddd-0000-4000-8000-000000000005"'
 
 
 @contextmanager
-def _running(deployments: list[Deployment], random: Random, ledger: Ledger) -> Iterator[Comparison]:
+def _running(deployments: list[Deployment], random: Random, ledger: Ledger) -> Generator[Comparison]:
     with ExitStack() as stack:
         for deployment in deployments:
             stack.callback(deployment.stop)
@@ -45,7 +45,7 @@ def _wait_for(deployment: Deployment, path: str) -> None:
 
 
 @contextmanager
-def with_acls(directory: Path, layout: Callable[..., Deployment], random: Random, ledger: Ledger) -> Iterator[Comparison]:
+def with_acls(directory: Path, layout: Callable[..., Deployment], random: Random, ledger: Ledger) -> Generator[Comparison]:
     deployments = [layout(directory / name, _ACL, _SAME_ID, node=NODE) for name in "ab"]
     with _running(deployments, random, ledger) as comparison:
         for deployment in deployments:
@@ -60,7 +60,7 @@ def with_acls(directory: Path, layout: Callable[..., Deployment], random: Random
 
 
 @contextmanager
-def with_admission(directory: Path, random: Random, ledger: Ledger) -> Iterator[Comparison]:
+def with_admission(directory: Path, random: Random, ledger: Ledger) -> Generator[Comparison]:
     deployments = [durable_agent(directory / name, "-init", f"-admission-port={free_port(HOST)}", node=NODE) for name in "cd"]
     for deployment in deployments:
         deployment.commands["agent"].remove("-bootstrap")
@@ -85,7 +85,7 @@ def _admin_token(deployment: Deployment) -> str:
 
 
 @contextmanager
-def clients_of(directory: Path, servers: Comparison) -> Iterator[Comparison]:
+def clients_of(directory: Path, servers: Comparison) -> Generator[Comparison]:
     """Starts two client agents that have not joined yet."""
     deployments = []
     for name in "ef":

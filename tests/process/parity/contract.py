@@ -11,7 +11,7 @@ from google.protobuf.message_factory import GetMessageClass
 import rostra.v1
 from rostra.common.listener.who_may_call import ListenerKind, offered
 
-Path = tuple[FieldDescriptor, ...]
+type Path = tuple[FieldDescriptor, ...]
 
 
 def _public_methods() -> Iterator[tuple[str, MethodDescriptor]]:

@@ -13,7 +13,7 @@ from .twins import ANY_UUID
 from .values import LONG, UUID
 from .wire import Http
 
-Applies = Callable[[str, Any], object]
+type Applies = Callable[[str, Any], object]
 
 
 @dataclass(frozen=True)

@@ -1,7 +1,7 @@
 """Calls that need a fixed order, and the streams that have no read to be compared with."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import replace
 from typing import Any, Final
@@ -32,7 +32,7 @@ def _read_until(stream: Iterator[Any], pattern: str) -> None:
 
 
 @contextmanager
-def _wakes(comparison: Comparison, method: str, *requests: dict[str, Any], first: str, then: str) -> Iterator[None]:
+def _wakes(comparison: Comparison, method: str, *requests: dict[str, Any], first: str, then: str) -> Generator[None]:
     """Reads a stream up to the pattern ``first``. After the block, it must send a message with the pattern ``then``."""
     agent, messages = comparison.twins.first, [request_of(method, each) for each in requests]
     stub = agent.stub(method, "stream_stream")

@@ -4,7 +4,7 @@ import contextlib
 import socket
 import ssl
 import threading
-from collections.abc import Iterator
+from collections.abc import Generator
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
@@ -91,7 +91,7 @@ def test_every_port_accepts_only_the_configured_suites_and_versions(setting: str
 
 
 @contextlib.contextmanager
-def service_for_agents(pki: Pki) -> Iterator[int]:
+def service_for_agents(pki: Pki) -> Generator[int]:
     """The port of an HTTPS service that demands a certificate. It answers with the serial number of the client's."""
 
     class Handler(BaseHTTPRequestHandler):

@@ -3,7 +3,7 @@
 import json
 import socket
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from http.client import HTTPConnection
@@ -64,7 +64,7 @@ class Server:
         eventually(lambda: self.raft("last_snapshot_index") >= before, JOB_S, "the server has taken a snapshot")
 
     @contextmanager
-    def taking_turns(self, paths: Sequence[str] = SHORT) -> Iterator[None]:
+    def taking_turns(self, paths: Sequence[str] = SHORT) -> Generator[None]:
         """Fails unless the work of the block takes turns with requests for the paths."""
         with socket.create_connection((HOST, self._control_port), stretched(JOB_S)) as control, control.makefile() as responses:
             control.sendall(" ".join(paths).encode() + b"\n")

@@ -38,7 +38,7 @@ class Caller:
         self._process.communicate()
 
 
-Dial = Callable[..., Caller]
+type Dial = Callable[..., Caller]
 
 
 @pytest.fixture

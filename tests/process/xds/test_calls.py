@@ -18,7 +18,7 @@ from .conftest import Dial
 
 pytestmark = pytest.mark.process
 
-Backends = tuple[Backend, Backend, Backend]
+type Backends = tuple[Backend, Backend, Backend]
 
 
 @pytest.fixture

@@ -6,13 +6,9 @@ Members of a settled pool know the same. So each core's tables are a shared one,
 import itertools
 import random
 from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, ValuesView
-from typing import Any, TypeVar, overload
+from typing import Any, overload
 
 from rostra.gossip.core import Core, push_pull_scale
-
-K = TypeVar("K")
-V = TypeVar("V")
-D = TypeVar("D")
 
 _COPIED_MEMBERS_MAX = 500
 """So few members have tables of their own, which are faster."""
@@ -21,7 +17,7 @@ _RINGS = 64
 """So many orders of probing are shuffled; each core gets one of them, turned by a random number of positions."""
 
 
-class Overlay(dict[K, V]):
+class Overlay[K, V](dict[K, V]):
     """A dict over a shared one. The dict itself holds what was set here; ``_hidden`` are the shared keys that are set or deleted here."""
 
     def __init__(self, shared: Mapping[K, V]) -> None:
@@ -42,7 +38,7 @@ class Overlay(dict[K, V]):
     @overload
     def get(self, key: K, default: V, /) -> V: ...
     @overload
-    def get(self, key: K, default: D, /) -> V | D: ...
+    def get[D](self, key: K, default: D, /) -> V | D: ...
     def get(self, key: K, default: Any = None, /) -> Any:
         try:
             return self[key]
@@ -67,7 +63,7 @@ class Overlay(dict[K, V]):
     @overload
     def pop(self, key: K, default: V, /) -> V: ...
     @overload
-    def pop(self, key: K, default: D, /) -> V | D: ...
+    def pop[D](self, key: K, default: D, /) -> V | D: ...
     def pop(self, key: K, *default: Any) -> Any:
         if key not in self and default:
             return default[0]

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import zlib
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from typing import Any
 
 from rostra.common.loop.stream_tasks import StreamTasks
@@ -277,7 +277,7 @@ class FakeConsensus(Partial):
         return hello
 
     @contextlib.asynccontextmanager
-    async def _stream(self) -> AsyncIterator[asyncio.Event]:
+    async def _stream(self) -> AsyncGenerator[asyncio.Event]:
         if self.down:
             raise Unavailable("down")
         broken = asyncio.Event()

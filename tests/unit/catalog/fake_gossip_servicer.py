@@ -98,7 +98,7 @@ class FakeGossip(Partial):
             async for message in messages:
                 yield message
 
-    async def changes(self) -> AsyncGenerator[pb.WatchMembersResponse, None]:
+    async def changes(self) -> AsyncGenerator[pb.WatchMembersResponse]:
         await self._wake()
         queue: asyncio.Queue[pb.WatchMembersResponse | None] = asyncio.Queue()
         members = [member_to_proto(member) for member in self.members.values()]

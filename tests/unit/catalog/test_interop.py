@@ -21,7 +21,7 @@ from .helpers import ID_1, ID_2, ID_3, Book
 
 pytestmark = pytest.mark.ci
 
-Step = dict[str, Any]
+type Step = dict[str, Any]
 
 SERF_ALIVE = {"CheckID": "serfHealth", "Name": "s", "Status": "passing"}
 SCRIPTS: dict[str, Sequence[Step]] = {

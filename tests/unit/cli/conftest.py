@@ -95,7 +95,7 @@ class Outcome:
     err: str
 
 
-Rostra = Callable[..., Outcome]
+type Rostra = Callable[..., Outcome]
 
 
 @pytest.fixture

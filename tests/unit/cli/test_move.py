@@ -32,7 +32,7 @@ TOKEN = Token("accessor", "private secret", policies=(Link("p"),))
 STATE: Sequence[Record] = (NODE, WEB, BEAT, SESSION, KEY, POLICY, TOKEN)
 INTENTION = bytes([Type.INTENTION]) + msgpack.packb({"SourceName": "a", "DestinationName": "b"})
 
-File = Callable[..., str]
+type File = Callable[..., str]
 
 
 def snapshot(records: Sequence[Record], more: bytes = b"") -> bytes:

@@ -4,7 +4,7 @@ import asyncio
 import json
 import ssl
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from urllib.parse import parse_qsl, unquote
@@ -96,7 +96,7 @@ class SmallAgent:
 
 
 @asynccontextmanager
-async def small_agent(path: str = "", tls: ssl.SSLContext | None = None) -> AsyncIterator[SmallAgent]:
+async def small_agent(path: str = "", tls: ssl.SSLContext | None = None) -> AsyncGenerator[SmallAgent]:
     """Listens on a port of 127.0.0.1, or on the Unix socket ``path``."""
     agent = SmallAgent()
     if path:

@@ -1,7 +1,7 @@
 """Locks, heartbeats and registrations at every phase of their timers, on a virtual clock."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncGenerator, Callable
 from contextlib import asynccontextmanager, suppress
 from itertools import pairwise
 
@@ -21,7 +21,7 @@ from .virtual_agent import OUTAGES, WAY_S, Outage, VirtualAgent, VirtualConnecti
 
 pytestmark = pytest.mark.ci
 
-Connect = Callable[[], tuple[VirtualAgent, Client]]
+type Connect = Callable[[], tuple[VirtualAgent, Client]]
 
 
 @pytest.fixture
@@ -249,7 +249,7 @@ def test_a_program_without_an_agent_survives_an_outage_of_nine_tenths_of_its_gra
                 self._is_dead = "dead" in settings.address
 
             @asynccontextmanager
-            async def connected(self, timeout_s: float) -> AsyncIterator[Server]:
+            async def connected(self, timeout_s: float) -> AsyncGenerator[Server]:
                 self._timeout_s = timeout_s
                 yield self
 

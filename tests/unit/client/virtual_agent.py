@@ -8,7 +8,7 @@ from base64 import b64encode
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import parse_qsl
 
 from rostra.catalog.core.session_commands import MAX_LOCK_DELAY_NS
@@ -16,15 +16,13 @@ from rostra.client.connection import RawResponse
 from rostra.common.text.durations import parse_duration
 from tests.support import virtual_time
 
-Result = TypeVar("Result")
-
 WAY_S = 0.002
 """Of a request, and of its response."""
 OUTAGES = ("frozen", "refusing")
 """The servers answer only when the outage is over, or the agent refuses connections."""
 
 
-def sweep(scenario: Callable[[float], Awaitable[Result]], period_s: float, count: int) -> list[Result]:
+def sweep[Result](scenario: Callable[[float], Awaitable[Result]], period_s: float, count: int) -> list[Result]:
     """Runs the scenario once for each of ``count`` phases, spread evenly over the period."""
     state = random.getstate()
     random.seed(count)

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from rostra.common.admission.directory import AdmissionDirectory, NodeCredentials
 
-Load = Callable[..., Any]
+type Load = Callable[..., Any]
 CREDENTIALS = NodeCredentials(
     node="n", datacenter="east", domain="example.", is_server=True, is_first=True, fingerprint=b"f" * 32, token="own-secret"
 )

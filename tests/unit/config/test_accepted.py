@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-Accepted = tuple[str, dict[str, Any], int]
+type Accepted = tuple[str, dict[str, Any], int]
 """The text, what settings come to by their paths, and how many warnings there are."""
 CHECK = {"name": "alive", "http": "http://127.0.0.1/ok", "interval": "10s"}
 

@@ -11,8 +11,8 @@ from rostra.config.keys import SETTINGS
 from rostra.config.merged import merge
 from rostra.config.raw_values import Diagnostics, RawValue
 
-Load = Callable[..., Loaded]
-Problems = Callable[..., Sequence[str]]
+type Load = Callable[..., Loaded]
+type Problems = Callable[..., Sequence[str]]
 
 
 def settled(**given: object) -> tuple[dict[str, object], list[str]]:

@@ -19,7 +19,7 @@ from rostra.config.effective import as_text
 
 from .admitted_node import admitted
 
-Load = Callable[..., Any]
+type Load = Callable[..., Any]
 FILE = ClusterFile("east", ("servers.example:8303",), new_cluster_secrets("example."), FirstTokens("for-all", "for-servers", "for-clients"))
 FINGERPRINT = FILE.invite(for_servers=True).fingerprint
 

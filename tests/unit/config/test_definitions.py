@@ -9,7 +9,7 @@ from rostra.common.model.proxies import NO_SIDECAR
 from rostra.config.files import read_text
 from rostra.config.raw_values import Diagnostics
 
-Write = Callable[[str, str], str]
+type Write = Callable[[str, str], str]
 
 
 def test_services_and_checks_are_handed_on_in_snake_case(write: Write, loaded: Callable[..., Any]) -> None:

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-Write = Callable[[str, str], str]
+type Write = Callable[[str, str], str]
 
 
 def test_later_files_replace_scalars_append_lists_and_merge_maps(write: Write, loaded: Callable[..., Any]) -> None:

@@ -10,7 +10,7 @@ from rostra.agent.reloading import changes
 from rostra.config import Loaded
 from rostra.config.effective import as_text
 
-Load = Callable[..., Loaded]
+type Load = Callable[..., Loaded]
 
 FILES = 'ca_file = "ca.pem" cert_file = "cert.pem" key_file = "key.pem"'
 ONLY_HTTPS = "ports { http = -1 https = 8501 }"

@@ -11,7 +11,7 @@ from rostra.config.addresses.machine import InterfaceAddress, Machine
 from rostra.config.key import Kind, Support
 from rostra.config.keys import FLAGS, SETTINGS
 
-Load = Callable[..., Any]
+type Load = Callable[..., Any]
 
 _OF_TLS = "ca_file ca_path cert_file key_file tls_min_version tls_cipher_suites verify_incoming"
 _OF_GOSSIP = "gossip_nodes gossip_interval probe_interval probe_timeout retransmit_mult suspicion_mult"

@@ -12,7 +12,7 @@ from rostra.config.settings import TlsSettings
 
 ALL = 'tls { defaults { ca_file = "ca.pem" cert_file = "cert.pem" key_file = "key.pem" } }'
 SECTIONS = ("https", "grpc", "internal_rpc")
-Load = Callable[..., Any]
+type Load = Callable[..., Any]
 
 
 def section(settings: Any, name: str) -> TlsSettings:

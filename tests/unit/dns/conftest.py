@@ -2,7 +2,7 @@
 
 import asyncio
 import random
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 
 import pytest
@@ -28,11 +28,11 @@ class Running:
         return self.role.endpoints[0][1]
 
 
-Start = Callable[..., "asyncio.Future[Running]"]
+type Start = Callable[..., asyncio.Future[Running]]
 
 
 @asynccontextmanager
-async def running(catalog: Catalog, settings: DnsSettings, **options: object) -> AsyncIterator[Running]:
+async def running(catalog: Catalog, settings: DnsSettings, **options: object) -> AsyncGenerator[Running]:
     role = DnsRole(catalog, settings, source=random.Random(1), **options)
     await role.start()
     task = asyncio.create_task(role.run())

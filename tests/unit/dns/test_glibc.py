@@ -4,7 +4,7 @@ import asyncio
 import os
 import platform
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 
@@ -38,7 +38,7 @@ class Forwarder(asyncio.DatagramProtocol):
 
 
 @asynccontextmanager
-async def udp_only(port: int) -> AsyncIterator[int]:
+async def udp_only(port: int) -> AsyncGenerator[int]:
     """The port of a forwarder. The same port of TCP is taken and refuses connections."""
     udp, tcp = bind_both(HOST, 0)
     transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(lambda: Forwarder(port), sock=udp)

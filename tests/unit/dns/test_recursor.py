@@ -24,7 +24,7 @@ from .exchanges import LIMIT_S, ask, frame, read_frame, small_catalog
 from .support import Catalog, lines, make_instance
 from .upstream import resolver
 
-Start = Callable[..., Awaitable[Running]]
+type Start = Callable[..., Awaitable[Running]]
 
 
 def catalog_with_alias() -> Catalog:

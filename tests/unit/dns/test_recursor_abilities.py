@@ -1,7 +1,7 @@
 """What a client asks about names outside of our domains, and recursors that lack EDNS or TCP."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
@@ -18,7 +18,7 @@ from rostra.dns.driver import bind_both
 from .conftest import HOST, Running
 from .support import Catalog, is_truncated, lines, make_instance
 
-Start = Callable[..., Awaitable[Running]]
+type Start = Callable[..., Awaitable[Running]]
 SIGNATURE = "A 8 3 60 20300101000000 20200101000000 1 example.org. c2lnbmF0dXJl"
 
 
@@ -67,7 +67,7 @@ class Upstream(asyncio.DatagramProtocol):
 
 
 @asynccontextmanager
-async def running_upstream(upstream: Upstream, *, tcp: bool) -> AsyncIterator[Upstream]:
+async def running_upstream(upstream: Upstream, *, tcp: bool) -> AsyncGenerator[Upstream]:
     """On a port of its own, where TCP refuses connections unless ``tcp``."""
     datagrams, stream = bind_both(HOST, 0)
     upstream.address = f"{HOST}:{datagrams.getsockname()[1]}"

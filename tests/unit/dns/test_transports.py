@@ -37,7 +37,7 @@ from .conftest import HOST, Running
 from .exchanges import LIMIT_S, Gate, ask, frame, read_frame, read_raw_frame, small_catalog
 from .support import CRITICAL, PASSING, Catalog, lines, make_instance
 
-Start = Callable[..., Awaitable[Running]]
+type Start = Callable[..., Awaitable[Running]]
 
 
 @pytest.mark.parametrize("tcp", [False, True], ids=["udp", "tcp"])

@@ -1,7 +1,7 @@
 """A fake upstream resolver."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 
 import dns.flags
@@ -45,7 +45,7 @@ class Resolver(asyncio.DatagramProtocol):
 
 
 @asynccontextmanager
-async def resolver(*, dead: bool = False, host: str = HOST) -> AsyncIterator[Resolver]:
+async def resolver(*, dead: bool = False, host: str = HOST) -> AsyncGenerator[Resolver]:
     loop = asyncio.get_running_loop()
     transport, protocol = await loop.create_datagram_endpoint(lambda: Resolver(dead=dead), local_addr=(host, 0))
     yield protocol

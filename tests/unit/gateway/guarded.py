@@ -1,6 +1,6 @@
 """A gateway with access control, in front of a real catalog."""
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 
@@ -23,7 +23,7 @@ def check_rules(rules: str) -> Sequence[str]:
 
 
 @asynccontextmanager
-async def guarded_gateway(directory: Path, *, is_open: bool = False) -> AsyncIterator[World]:
+async def guarded_gateway(directory: Path, *, is_open: bool = False) -> AsyncGenerator[World]:
     """Started, and access control has begun. ``is_open``: requests without a token may do everything."""
     reset_file = directory / "acl-bootstrap-reset"
     catalog = Catalog(AccessSettings(check_rules=check_rules, reset_file=reset_file))

@@ -368,7 +368,7 @@ class SmallEvents:
     def _named(self, name: str) -> Sequence[Event]:
         return [msgspec.structs.replace(event, ltime=number) for number, (event, _) in enumerate(self.fired, 1) if name in ("", event.name)]
 
-    async def watch_events(self, name: str = "") -> AsyncGenerator[Sequence[Event], None]:
+    async def watch_events(self, name: str = "") -> AsyncGenerator[Sequence[Event]]:
         seen = 0
         yield self._named(name)
         while True:

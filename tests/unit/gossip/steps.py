@@ -1,14 +1,10 @@
 """Runs work to its end that a pool does in steps."""
 
-from typing import TypeVar
-
 from rostra.gossip.wire.serf_messages import SerfState, serf_state_steps
 from rostra.gossip.wire.work_queue import CooperativeTask
 
-T = TypeVar("T")
 
-
-def finish(work: CooperativeTask[T]) -> T:
+def finish[T](work: CooperativeTask[T]) -> T:
     try:
         while True:
             next(work)

@@ -1,7 +1,7 @@
 """Streams whose peer disconnects or stalls."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from socket import socketpair
 from unittest.mock import patch
@@ -15,7 +15,7 @@ from .running_pools import QUICK, Pools
 
 
 @asynccontextmanager
-async def connected(stream_timeout_s: float) -> AsyncIterator[tuple[Driver, asyncio.StreamReader, asyncio.StreamWriter]]:
+async def connected(stream_timeout_s: float) -> AsyncGenerator[tuple[Driver, asyncio.StreamReader, asyncio.StreamWriter]]:
     """Yields the driver of a running pool, and a stream whose peer never reads."""
     pools = Pools()
     pool = await pools.start("a", timing=structs.replace(QUICK, stream_timeout_s=stream_timeout_s))

@@ -2,7 +2,7 @@
 
 import asyncio
 import json
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from pathlib import Path
 from types import SimpleNamespace
@@ -75,7 +75,7 @@ class Agent:
     async def set_token(self, slot: str, secret: str) -> None:
         self.done.append("set_token")
 
-    async def logs(self, level: str, *, as_json: bool) -> AsyncGenerator[list[StreamLogsResponse], None]:
+    async def logs(self, level: str, *, as_json: bool) -> AsyncGenerator[list[StreamLogsResponse]]:
         news = asyncio.Event()
         with tapped(level, as_json=as_json, notify=news.set) as tap:
             await news.wait()
@@ -112,7 +112,7 @@ class Node:
 
 
 @asynccontextmanager
-async def guarded_node(directory: Path) -> AsyncIterator[Node]:
+async def guarded_node(directory: Path) -> AsyncGenerator[Node]:
     """Started."""
     async with living(directory) as life:
         state, now = life.driver.state, asyncio.get_running_loop().time()

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import random
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncGenerator, Callable, Sequence
 from types import SimpleNamespace
 from typing import Any
 
@@ -146,7 +146,7 @@ def names(bench: Bench) -> list[str]:
 
 
 @contextlib.asynccontextmanager
-async def running(cluster: Cluster) -> AsyncIterator[Bench]:
+async def running(cluster: Cluster) -> AsyncGenerator[Bench]:
     bench = Bench(cluster)
     bench.add("web")
     task = asyncio.create_task(bench.push.run())

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import random
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from pathlib import Path
 
 from rostra.common.model.catalog import Check, CheckDefinition, Node
@@ -49,7 +49,7 @@ class Life:
 @contextlib.asynccontextmanager
 async def living(
     directory: Path, *, wall: float = 1000.0, definitions: Definitions | None = None, with_scripts: bool = True, is_moving: bool = False
-) -> AsyncIterator[Life]:
+) -> AsyncGenerator[Life]:
     life = Life(directory, wall, definitions or Definitions(), with_scripts=with_scripts, is_moving=is_moving)
     task = asyncio.create_task(life.driver.run())
     try:

@@ -244,7 +244,7 @@ def test_no_output_is_kept_where_none_is_wanted() -> None:
     assert local.checks()["mem"].output == ""
 
 
-Results = list[tuple[HealthStatus, HealthStatus]]
+type Results = list[tuple[HealthStatus, HealthStatus]]
 
 
 @pytest.mark.parametrize(

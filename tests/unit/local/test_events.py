@@ -55,7 +55,7 @@ class Pool:
     def put(self, event: Event, ltime: int = 1) -> None:
         self.events.put_nowait(UserEvent(*encode_event(event), ltime, False, 0))
 
-    async def watch_user_events(self) -> AsyncGenerator[UserEvent, None]:
+    async def watch_user_events(self) -> AsyncGenerator[UserEvent]:
         while (event := await self.events.get()) is not None:
             yield event
         raise Unavailable("gossip restarts")
@@ -78,7 +78,7 @@ async def log(pool: Pool) -> AsyncIterator[EventLog]:
     task.cancel()
 
 
-async def following(reader: AsyncGenerator[EventBatch, None], count: int = 0) -> Sequence[str]:
+async def following(reader: AsyncGenerator[EventBatch], count: int = 0) -> Sequence[str]:
     """The names of the next events, at least ``count``. Events that arrive together are one message."""
     found: list[str] = []
     async with asyncio.timeout(LIMIT_S):

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import logging
 import math
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 
 import pytest
 
@@ -49,7 +49,7 @@ class WaitingBench(Bench):
 
 
 @contextlib.asynccontextmanager
-async def running() -> AsyncIterator[WaitingBench]:
+async def running() -> AsyncGenerator[WaitingBench]:
     bench = WaitingBench()
     task = asyncio.create_task(bench.push.run())
     await asyncio.sleep(1.0)

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from typing import Any
 
@@ -65,7 +65,7 @@ class Script:
         return result.index
 
     @asynccontextmanager
-    async def _watch(self, position: LogPosition) -> AsyncIterator[tuple[WatchStream, Callable[..., Awaitable[None]]]]:
+    async def _watch(self, position: LogPosition) -> AsyncGenerator[tuple[WatchStream, Callable[..., Awaitable[None]]]]:
         async def step(count: int, *requests: WatchRequest) -> None:
             await watch.send(*requests)
             while count:

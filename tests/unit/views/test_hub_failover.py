@@ -2,7 +2,7 @@
 
 import asyncio
 import random
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import asynccontextmanager
 
 import pytest
@@ -282,7 +282,7 @@ class Listed:
 
 
 @asynccontextmanager
-async def hub_on(world: World, hold_s: float = 60.0, population: int = 0) -> AsyncIterator[Hub]:
+async def hub_on(world: World, hold_s: float = 60.0, population: int = 0) -> AsyncGenerator[Hub]:
     """One that follows the world's catalogs, and moves to joining nodes at once."""
     hub = Hub(Listed(world, population), IDENTITY, hold_s=hold_s, limits=HubLimits(rebalance_s=0.01), rng=random.Random(1))
     running = asyncio.create_task(hub.run())

@@ -76,7 +76,7 @@ async def no_chunks() -> AsyncIterator[bytes]:
     yield b""
 
 
-Call = Callable[[Servers], Awaitable[Any]]
+type Call = Callable[[Servers], Awaitable[Any]]
 APPLIED_ONCE: list[Call] = [
     lambda servers: SessionClient(servers).create(Session("", "n1")),
     lambda servers: KeyValueClient(servers).transact(Transaction(())),

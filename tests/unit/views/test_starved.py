@@ -2,7 +2,7 @@
 
 import asyncio
 import random
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
 
@@ -23,7 +23,7 @@ WEB = service_topic("web")
 
 
 @asynccontextmanager
-async def running(hold_s: float = 600.0) -> AsyncIterator[tuple[World, Hub]]:
+async def running(hold_s: float = 600.0) -> AsyncGenerator[tuple[World, Hub]]:
     world = World("in-process")
     for _ in range(2):
         await world.add_catalog()

@@ -2,7 +2,7 @@
 
 import asyncio
 import random
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 
 import pytest
@@ -22,7 +22,7 @@ def _real_pace(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @asynccontextmanager
-async def running(*, is_old: bool = False, down_policy: DownPolicy | None = None) -> AsyncIterator[tuple[World, Hub, FakeCatalog]]:
+async def running(*, is_old: bool = False, down_policy: DownPolicy | None = None) -> AsyncGenerator[tuple[World, Hub, FakeCatalog]]:
     """A hub, and the catalog that it does not use. The service web has an instance on n1."""
     world = World("in-process", is_old=is_old)
     for _ in range(2):

@@ -1,13 +1,13 @@
 """Computes the difference between two responses of a console list, so that a watching page receives only the changes. Does no I/O."""
 
 from collections.abc import Callable, Mapping
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
 from rostra.gateway.console.messages import Fields
 
-RowKey: TypeAlias = Callable[[Fields], str]
+type RowKey = Callable[[Fields], str]
 
 ROW_KEYS: Final[Mapping[str, RowKey]] = {
     "services": lambda row: str(row["name"]),

@@ -6,7 +6,7 @@ console page. Its field ``hidden`` names the resources that the token may not re
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from rostra.common.access.caller import unrestricted
 from rostra.common.access.levels import Level, Resource
@@ -78,7 +78,7 @@ DESCRIPTIONS: Final = {
 }
 """Descriptions of the parameters that exist only in ``/v1/console``, or have a different meaning here."""
 
-ListSource: TypeAlias = Callable[[Request, ReadOptions], Awaitable[Fields]]
+type ListSource = Callable[[Request, ReadOptions], Awaitable[Fields]]
 
 
 class ConsoleEndpoints(EndpointGroup):

@@ -38,14 +38,14 @@ def json_event(name: str, data: Any) -> StreamEvent:
     return StreamEvent(b"event: %b\ndata: %b\n\n" % (name.encode(), encode_json(data)))
 
 
-async def plain(events: AsyncGenerator[StreamEvent, None]) -> AsyncGenerator[bytes, None]:
+async def plain(events: AsyncGenerator[StreamEvent]) -> AsyncGenerator[bytes]:
     """Yields the stream for clients that do not accept gzip."""
     async with aclosing(events):
         async for event in events:
             yield event.text
 
 
-async def gzipped(events: AsyncGenerator[StreamEvent, None]) -> AsyncGenerator[bytes, None]:
+async def gzipped(events: AsyncGenerator[StreamEvent]) -> AsyncGenerator[bytes]:
     """Yields the stream as gzip (RFC 1952)."""
     head, checksum, size = _HEADER, 0, 0
     async with aclosing(events):

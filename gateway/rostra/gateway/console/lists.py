@@ -8,7 +8,7 @@ import asyncio
 import itertools
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Final, TypeVar
+from typing import Final
 from urllib.parse import quote
 
 from google.protobuf.message import Message
@@ -29,8 +29,6 @@ from rostra.gateway.http.request import Request
 from rostra.gateway.http.response import HttpError
 from rostra.v1 import console_pb2 as console
 from rostra.v1 import dns_pb2
-
-Response = TypeVar("Response")
 
 NON_BLOCKING: Final = ReadOptions(Consistency.STALE)
 EXPLAIN_S: Final = 1.0
@@ -118,7 +116,7 @@ class Lists:
     async def _fetch_fields(self, request: Request, call: Callable[[ConsoleClient], Awaitable[Message]], **names: str) -> Fields:
         return await _fields(request, await self._call(request, call), **names)
 
-    async def _call(self, request: Request, call: Callable[[ConsoleClient], Awaitable[Response]]) -> Response:
+    async def _call[Response](self, request: Request, call: Callable[[ConsoleClient], Awaitable[Response]]) -> Response:
         try:
             return await call(self._data.of(self.remote_datacenter(request)))
         except BadRequest as error:

@@ -3,7 +3,7 @@ file also describes the JSON."""
 
 from collections.abc import Callable, Sequence
 from functools import cache
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from google.protobuf.descriptor import Descriptor, EnumDescriptor, FieldDescriptor
 from google.protobuf.message import Message
@@ -11,8 +11,8 @@ from google.protobuf.message import Message
 from rostra.common.loop.time_slices import in_slices, start_request
 from rostra.common.rpc.fields import is_repeated
 
-Fields: TypeAlias = dict[str, Any]
-Converter: TypeAlias = Callable[[Any], Any]
+type Fields = dict[str, Any]
+type Converter = Callable[[Any], Any]
 
 _UNSPECIFIED: Final = "UNSPECIFIED"
 

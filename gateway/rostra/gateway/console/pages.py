@@ -7,7 +7,7 @@ page.
 import asyncio
 import logging
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
@@ -53,7 +53,7 @@ DISABLED_MESSAGE: Final = (
 )
 
 
-AnonymousGet: TypeAlias = Callable[[str, str], Awaitable[HttpResponse | StreamedResponse | None]]
+type AnonymousGet = Callable[[str, str], Awaitable[HttpResponse | StreamedResponse | None]]
 """Serves a GET of a path and query as for a client without a token. Returns None if the path is not served."""
 
 
@@ -120,7 +120,7 @@ class Console:
         metrics.PAGES.inc()
         scripts = [assets.inline[name] for name in (COMMON, initial.module, MAIN) if name]
 
-        async def parts() -> AsyncGenerator[StreamEvent, None]:
+        async def parts() -> AsyncGenerator[StreamEvent]:
             for part in (HEAD, assets.inline[STYLE].element, *(script.element for script in scripts)):
                 yield part
             yield body(base, api, assets.hash, self._page_settings(), await fetch)

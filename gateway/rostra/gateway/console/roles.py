@@ -7,7 +7,7 @@ catalog unless that is listed as down.
 
 import enum
 from collections.abc import Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from rostra.common.model.admission import ADMISSION_HOST_TAG
 from rostra.common.model.members import Member, MemberStatus
@@ -34,7 +34,7 @@ class NoReport(enum.Enum):
     OTHER_DATACENTER = "other_datacenter"
 
 
-Report: TypeAlias = Sequence[RoleProcess] | NoReport
+type Report = Sequence[RoleProcess] | NoReport
 
 
 def with_roles(servers: Sequence[Fields], members: Sequence[Member], reports: Mapping[str, Report] | None = None) -> list[Fields]:

@@ -11,7 +11,7 @@ import asyncio
 import logging
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 from weakref import WeakValueDictionary
 
 from rostra.common.model.consistency import Consistency
@@ -36,7 +36,7 @@ POLLED_WAIT_S: Final = 2.0
 """The same for lists that depend on more than the servers' log: on the dns role, or on the state of the servers themselves."""
 POLLED_LISTS: Final = frozenset({"now", "instances", "cluster"})
 
-FetchList: TypeAlias = Callable[[ReadOptions], Awaitable[Fields]]
+type FetchList = Callable[[ReadOptions], Awaitable[Fields]]
 
 
 class WatchedList:
@@ -103,9 +103,7 @@ class Watches:
         self._open = 0
         self._watched: WeakValueDictionary[object, WatchedList] = WeakValueDictionary()
 
-    async def stream(
-        self, name: str, share_key: object, fetch: FetchList, permissions: TokenPermissions
-    ) -> AsyncGenerator[StreamEvent, None]:
+    async def stream(self, name: str, share_key: object, fetch: FetchList, permissions: TokenPermissions) -> AsyncGenerator[StreamEvent]:
         """Returns the events of the list ``name``, as soon as its first response has arrived. Streams with an equal ``share_key`` share
         their responses. Raises ``Busy`` if there are too many streams."""
         self._check_limit()
@@ -120,7 +118,7 @@ class Watches:
             metrics.REFUSED.labels("console_streams").inc()
             raise Busy(f"Too many console streams (limit: {MAX_STREAMS})", retry_after_s=10.0)
 
-    async def _events(self, watched: WatchedList, fetch: FetchList, permissions: TokenPermissions) -> AsyncGenerator[StreamEvent, None]:
+    async def _events(self, watched: WatchedList, fetch: FetchList, permissions: TokenPermissions) -> AsyncGenerator[StreamEvent]:
         """Yields events until the token's permissions change or no server responds. The client then opens a new stream, and learns the
         reason."""
         self._check_limit()

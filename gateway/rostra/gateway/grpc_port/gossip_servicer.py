@@ -8,7 +8,7 @@ The internal listener for roles offers the service without this filter, because 
 
 from collections.abc import AsyncIterator
 from contextlib import aclosing
-from typing import Any, TypeVar
+from typing import Any
 
 from grpc import aio
 
@@ -20,9 +20,6 @@ from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.status import error_from_rpc
 from rostra.v1 import gossip_pb2, gossip_pb2_grpc
 from rostra.views.access.callers import Callers, current_caller
-
-Request = TypeVar("Request")
-Response = TypeVar("Response")
 
 
 class PublicGossip(gossip_pb2_grpc.GossipServiceServicer):
@@ -87,7 +84,7 @@ class PublicGossip(gossip_pb2_grpc.GossipServiceServicer):
             caller.require(resource, Level.READ, name)
 
 
-async def _call(method: aio.UnaryUnaryMultiCallable[Request, Response], request: Request, context: Any) -> Response:
+async def _call[Request, Response](method: aio.UnaryUnaryMultiCallable[Request, Response], request: Request, context: Any) -> Response:
     remaining = context.time_remaining()
     try:
         return await method(request, timeout=HOLD_S if remaining is None else remaining)

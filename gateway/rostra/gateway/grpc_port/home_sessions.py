@@ -27,7 +27,7 @@ from rostra.views.failover.home import Home
 CREATE_SESSION: Final = "/rostra.v1.SessionService/CreateSession"
 ELECT: Final = "/rostra.v1.SessionService/Elect"
 
-Admit = Callable[[], AbstractAsyncContextManager[object]]
+type Admit = Callable[[], AbstractAsyncContextManager[object]]
 """Returns a context manager that reserves capacity for one stream to the catalog that the views use."""
 
 

@@ -7,13 +7,13 @@ on the request.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from rostra.common.listener.who_may_call import ROWS
 from rostra.errors import PermissionDenied
 from rostra.v1 import acl_pb2, agent_pb2, catalog_stream_pb2, command_pb2, keys_pb2, sessions_pb2
 
-Counterparts: TypeAlias = str | Callable[[Any], Iterable[str]]
+type Counterparts = str | Callable[[Any], Iterable[str]]
 """Either counterparts separated by commas, or a function that returns those of a request. The function is called for each message of a
 stream, and raises ``PermissionDenied`` if it knows none."""
 

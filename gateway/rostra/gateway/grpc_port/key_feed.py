@@ -33,7 +33,7 @@ MAX_FETCHES: Final = 32
 """Maximum concurrent calls for missed changes. They count against the limit of forwarded streams."""
 MAX_RESUME_RESULTS: Final = 64
 
-ResumeAtCatalog = Callable[[WatchPosition], AsyncGenerator[WatchKeysResponse, None]]
+type ResumeAtCatalog = Callable[[WatchPosition], AsyncGenerator[WatchKeysResponse]]
 """Resumes the watch at the catalog, with progress messages."""
 
 

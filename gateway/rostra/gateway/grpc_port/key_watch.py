@@ -56,7 +56,7 @@ class KeyWatch(CallReader):
         else:
             caller.require(Resource.KEY, Level.READ, rule_name(self._request.key))
 
-    async def responses(self) -> AsyncGenerator[Encoded, None]:
+    async def responses(self) -> AsyncGenerator[Encoded]:
         """Yields the messages of the watch. Stops without an error if the server is older than 0.8. The catalog must then continue after
         ``position``."""
         feed: KeyFeed | None = None
@@ -91,7 +91,7 @@ class KeyWatch(CallReader):
             for key in (*(record.key for record in message.changed), *message.removed):
                 caller.allows(Resource.KEY, Level.READ, rule_name(key))
 
-    async def _catch_up(self, feed: KeyFeed, *, is_confirmed: bool) -> AsyncGenerator[Encoded, None]:
+    async def _catch_up(self, feed: KeyFeed, *, is_confirmed: bool) -> AsyncGenerator[Encoded]:
         """Yields what the client lacks. Stops early if the permissions change, or the view is dropped."""
         while self._has_same_permissions() and feed.history:
             if not self._history and self.position is not None:
@@ -121,7 +121,7 @@ class KeyWatch(CallReader):
                 feed.mark_up_to_date(self)
                 return
 
-    async def _snapshot(self, feed: KeyFeed) -> AsyncGenerator[Encoded, None]:
+    async def _snapshot(self, feed: KeyFeed) -> AsyncGenerator[Encoded]:
         position, time_slice = feed.position_at(feed.view.index), TimeSlice()
         for fragments, more in _in_parts(feed.view.frozen()):
             await self.check_token()  # a slow client may take minutes

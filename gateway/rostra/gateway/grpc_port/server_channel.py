@@ -6,7 +6,7 @@ application reopens it.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Generator
 from contextlib import asynccontextmanager, contextmanager
 from functools import partial
 from typing import Any, Final
@@ -55,7 +55,7 @@ class ServerChannel:
         return lambda: _Stream(self, lambda channel: channel.stream_stream(path)())
 
     @asynccontextmanager
-    async def admit_stream(self) -> AsyncIterator[Connection]:
+    async def admit_stream(self) -> AsyncGenerator[Connection]:
         """Counts one stream, and waits for a server."""
         with _as_status(), self._streams.acquire():
             yield await self._servers.connection()
@@ -101,7 +101,7 @@ class _CallSlots:
         return not self.free
 
     @contextmanager
-    def acquire(self) -> Iterator[None]:
+    def acquire(self) -> Generator[None]:
         """Holds one slot. Raises ``Busy`` if none is free."""
         if not self.free:
             raise Busy(self._refusal)
@@ -142,7 +142,7 @@ class _Stream:
 
 
 @contextmanager
-def _as_status() -> Iterator[None]:
+def _as_status() -> Generator[None]:
     try:
         yield
     except RostraError as error:

@@ -1,7 +1,7 @@
 """Serves watches, and stale or blocking service reads, from the views of this process (docs/design/listeners.md#service-watches). Each
 datacenter has its own hub. A *link* is a separate cluster whose nodes and services this one may read like those of a datacenter."""
 
-from collections.abc import AsyncGenerator, AsyncIterator, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Generator
 from contextlib import aclosing, contextmanager, nullcontext
 from functools import cache, lru_cache, partial
 from typing import Any, Final, Protocol
@@ -126,9 +126,7 @@ class _ViewReads:
         is_link = self._others is not None and self._others.is_link(request.header.datacenter)
         return bool(request.key or request.with_prefix) and not is_link
 
-    async def _resume_at_catalog(
-        self, request: WatchKeysRequest, context: Any, after: WatchPosition
-    ) -> AsyncGenerator[WatchKeysResponse, None]:
+    async def _resume_at_catalog(self, request: WatchKeysRequest, context: Any, after: WatchPosition) -> AsyncGenerator[WatchKeysResponse]:
         async with aclosing(self.call_catalog(WATCH_KEYS, _resumed(request, after, MIN_INTERVAL_MS), context)) as responses:
             async for response in responses:
                 yield WatchKeysResponse.FromString(response) if isinstance(response, bytes) else response
@@ -152,7 +150,7 @@ class _ViewReads:
         return Selection.of(request, self._schemas_of(request.header.datacenter.lower() or self._datacenter).instance)
 
     @contextmanager
-    def _counted(self) -> Iterator[None]:
+    def _counted(self) -> Generator[None]:
         if self._waiting >= MAX_WAITING:
             raise Busy(f"this agent serves at most {MAX_WAITING} concurrent watches and blocking reads", retry_after_s=1.0)
         self._waiting += 1
@@ -174,7 +172,7 @@ def _needs_view(request: catalog_pb2.ListServiceInstancesRequest) -> bool:
 
 
 @contextmanager
-def _suppress_view_errors(hub: Hub) -> Iterator[None]:
+def _suppress_view_errors(hub: Hub) -> Generator[None]:
     """Suppresses the errors after which the catalog may still respond: there is no room for the view, or it has not arrived in time."""
     try:
         yield

@@ -10,7 +10,7 @@ import types
 import typing
 from collections.abc import Mapping, Set
 from functools import lru_cache
-from typing import Any, ClassVar, Final, TypeVar
+from typing import Any, ClassVar, Final
 
 import msgspec
 
@@ -39,8 +39,6 @@ class Body(msgspec.Struct, rename="pascal", forbid_unknown_fields=True):
     """Keys under which a configuration file nests this object. They get a specific error."""
 
 
-T = TypeVar("T")
-
 _CONTAINERS: Final = (dict, list)
 _ERROR_PREFIX: Final = "Request decode failed: "
 _NAME_LENGTH: Final = 64
@@ -51,7 +49,7 @@ class _BadBodyError(Exception):
     """The text says what is wrong with the body."""
 
 
-def decode_body(body: bytes, kind: type[T], error_prefix: str = _ERROR_PREFIX) -> T:
+def decode_body[T](body: bytes, kind: type[T], error_prefix: str = _ERROR_PREFIX) -> T:
     """Decodes ``body`` as a ``kind``, which is a ``Body`` or a list of them.
 
     Raises a 400 that names the invalid field; a kind with ``forbid_unknown_fields`` also rejects unknown ones. ``error_prefix`` starts the
@@ -97,7 +95,7 @@ fields, and so would ignore known ones in another spelling. An escape can hide e
 _decoders: Final[dict[type[Any], msgspec.json.Decoder[Any]]] = {}
 
 
-def _decode_fast(body: bytes, kind: type[T]) -> T | None:
+def _decode_fast[T](body: bytes, kind: type[T]) -> T | None:
     """Decodes a body whose fields all have their canonical names, in a quarter of the time. Returns None for any other or invalid body, and
     for a kind that ignores unknown fields, because it would ignore known ones in another spelling too."""
     config = getattr(kind.__args__[0] if isinstance(kind, types.GenericAlias) else kind, "__struct_config__", None)
@@ -128,7 +126,7 @@ def _parsed(body: bytes) -> tuple[Any, bool]:
         raise _BadBodyError("unexpected EOF" if "truncated" in str(error) else str(error)) from None
 
 
-def _decode_leniently(body: bytes, kind: type[T]) -> T:
+def _decode_leniently[T](body: bytes, kind: type[T]) -> T:
     raw, is_replaced = _parsed(body)
     if raw is None:
         raw = _zero(kind)

@@ -39,7 +39,7 @@ def compress(body: bytes) -> bytes:
     return packer.compress(body) + packer.flush()
 
 
-async def compressed_stream(chunks: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
+async def compressed_stream(chunks: AsyncGenerator[bytes]) -> AsyncGenerator[bytes]:
     """Compresses a body that comes in short chunks."""
     packer = zlib.compressobj(_LEVEL, wbits=_GZIP_FORMAT)
     async with aclosing(chunks):

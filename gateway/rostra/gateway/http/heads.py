@@ -11,7 +11,7 @@ from urllib.parse import quote_from_bytes
 
 import httptools
 
-Headers = Sequence[tuple[str, str]]
+type Headers = Sequence[tuple[str, str]]
 """Names in lower case, and values."""
 
 CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"

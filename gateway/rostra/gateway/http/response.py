@@ -3,14 +3,14 @@
 import time
 from collections.abc import AsyncIterator, Sequence
 from http import HTTPStatus
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
 from rostra.common.rpc.status import http_status
 from rostra.errors import Busy, Overloaded, RateLimited, RostraError
 
-Header: TypeAlias = tuple[bytes, bytes]
+type Header = tuple[bytes, bytes]
 
 JSON: Final[Header] = (b"Content-Type", b"application/json")
 TEXT: Final[Header] = (b"Content-Type", b"text/plain; charset=utf-8")

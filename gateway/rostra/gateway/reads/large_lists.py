@@ -33,8 +33,8 @@ MAX_INDENT_BYTES: Final = 4 * 1024 * 1024
 """The largest list from a view that is indented in one step, which takes 40 ms. A longer one is streamed too."""
 MAX_TOPICS: Final = 4096
 
-RowBatches = AsyncGenerator[list[Row], None]
-Distance = Callable[[str], float] | None
+type RowBatches = AsyncGenerator[list[Row]]
+type Distance = Callable[[str], float] | None
 
 
 class ReadHistory:
@@ -89,7 +89,7 @@ async def list_response(
     if second is None:
         return json_response(first, headers=headers)
 
-    async def chunks() -> AsyncGenerator[bytes, None]:
+    async def chunks() -> AsyncGenerator[bytes]:
         async with aclosing(json_chunks):
             yield first + second
             async for chunk in json_chunks:
@@ -126,7 +126,7 @@ async def view_rows(read: Read, views: Views) -> RowBatches:
         yield list(filter(None, batch))
 
 
-async def _in_order(parts: RowBatches, distance: Distance) -> AsyncGenerator[list[bytes], None]:
+async def _in_order(parts: RowBatches, distance: Distance) -> AsyncGenerator[list[bytes]]:
     """Yields the encoded rows in batches. With ``distance``, they are sorted by it, so nothing is yielded until all have arrived."""
     by_distance: dict[float, list[bytes]] = {}
     async with aclosing(parts):
@@ -146,7 +146,7 @@ async def _in_order(parts: RowBatches, distance: Distance) -> AsyncGenerator[lis
                 await time_slice.next()
 
 
-async def _json_chunks(rows: AsyncGenerator[list[bytes], None], brackets: bytes, *, pretty: bool) -> AsyncGenerator[bytes, None]:
+async def _json_chunks(rows: AsyncGenerator[list[bytes]], brackets: bytes, *, pretty: bool) -> AsyncGenerator[bytes]:
     """Yields the JSON of all rows, in at least one chunk."""
     opening, closing = brackets[:1], brackets[1:]
     chunk, has_rows = opening, False

@@ -5,7 +5,7 @@ and so share a cached response.
 """
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from msgspec import Struct
 
@@ -14,9 +14,9 @@ from rostra.common.model.topics import Topic, Value
 from rostra.gateway.http.response import Header, HttpResponse
 from rostra.views.view import View
 
-Views: TypeAlias = Sequence[View]
-Record: TypeAlias = Value
-Match: TypeAlias = Callable[[Record], bool]
+type Views = Sequence[View]
+type Record = Value
+type Match = Callable[[Record], bool]
 """A filter expression, compiled for the type of record that the endpoint lists."""
 
 

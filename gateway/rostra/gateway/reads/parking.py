@@ -26,7 +26,7 @@ RETRY_S: Final = 0.25
 """Delay before a retry if the views cannot be watched because no snapshot has been received yet."""
 
 
-Wake = Callable[[Reading | None, dict[Read, bytes]], None]
+type Wake = Callable[[Reading | None, dict[Read, bytes]], None]
 """Wakes a query, exactly once. The first argument is the state of the views that made it due, or None after a timeout. The second has the
 responses already sent in the same time slice; the callback may reuse them and add its own."""
 

@@ -22,7 +22,7 @@ from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
 from operator import attrgetter
-from typing import Final, TypeAlias
+from typing import Final
 
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.coordinates import Coordinate
@@ -77,7 +77,7 @@ CONSISTENCY_HEADERS: Final[Mapping[Consistency, Header]] = {
 }
 """The header for the requested consistency."""
 
-Coordinates: TypeAlias = Callable[[], Awaitable[Mapping[str, Coordinate]]]
+type Coordinates = Callable[[], Awaitable[Mapping[str, Coordinate]]]
 """Returns the network coordinates of the nodes, by node name."""
 
 _TOPIC_BYTES: Final = 64

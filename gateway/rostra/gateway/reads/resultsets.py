@@ -20,7 +20,7 @@ import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Hashable, Sequence
 from operator import attrgetter, itemgetter
-from typing import Final, TypeAlias
+from typing import Final
 
 from rostra.common.model.consistency import Contact
 from rostra.gateway.http.encoding import indent_json
@@ -51,14 +51,14 @@ NO_LOAD: Final = -1
 """A load number that no view has."""
 
 
-Variant: TypeAlias = tuple[bool, bool, bool, int, int, tuple[bool, ...]]
+type Variant = tuple[bool, bool, bool, int, int, tuple[bool, ...]]
 """What distinguishes the encoded responses of one result set: indentation, compression, ``?cached``, the requested consistency, when to
 report that the client needs a token, and for each topic whether the token's rules could hide entries."""
 
 
-IndexOfViews: TypeAlias = Callable[[Sequence[View]], int] | None
+type IndexOfViews = Callable[[Sequence[View]], int] | None
 
-Versions: TypeAlias = tuple[tuple[str, int, int], ...]
+type Versions = tuple[tuple[str, int, int], ...]
 """The history, index and load number of each view at one time. The history identifies the log, and the load number the snapshot that the
 view has loaded. No two views share a load number, so the views themselves need not be retained."""
 

@@ -5,7 +5,7 @@ A template holds everything that the route and the query string determine, so it
 request from the catalog, and renders the returned records. ``contact`` is the server's heartbeat, which says how fresh they are.
 """
 
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -75,7 +75,7 @@ class NameReadTemplate(Struct, frozen=True, kw_only=True):
         return json_response(indent_json(body) if self.pretty else body, headers=headers)
 
 
-ReadTemplate: TypeAlias = KeyReadTemplate | NameReadTemplate
+type ReadTemplate = KeyReadTemplate | NameReadTemplate
 
 
 def template_of(read: Read) -> NameReadTemplate | None:

@@ -5,7 +5,7 @@ state.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from rostra.common.access.levels import Resource
 from rostra.common.model.secret import is_secret
@@ -17,8 +17,6 @@ from rostra.gateway.api.base.route import Route
 from rostra.gateway.http.request import Parameters, Request
 from rostra.gateway.http.request_token import token_in
 from rostra.views.access.callers import EVERYBODY, Callers, TokenPermissions
-
-T = TypeVar("T")
 
 CHECKED_ELSEWHERE: Final = frozenset({Resource.KEY, Resource.KEYRING})
 """Resources that the guard does not check. Only the catalog knows the exact name of a key, and keyring errors have their own format."""
@@ -76,7 +74,7 @@ class Guard:
         permissions = EVERYBODY if callers is None else callers.cached_permissions(secret)
         return None if permissions is None else self._admit(request, needed, secret, permissions)
 
-    async def act_for(self, route: Route, request: Request, work: Callable[[Request], Awaitable[T]]) -> T:
+    async def act_for[T](self, route: Route, request: Request, work: Callable[[Request], Awaitable[T]]) -> T:
         """Sets the request's token for the current task, checks the request, and returns the result of ``work`` for it. If the permissions
         change before a read has its result, the read is checked and started again. Raises ``PermissionDenied`` also for an unknown
         token."""

@@ -12,16 +12,13 @@ other clients repeat. So after several misses in a row, a connection rarely uses
 
 import re
 from collections.abc import Callable, Mapping, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec import Struct
 
 from rostra.gateway.http.request_token import TOKEN_KEY
 from rostra.gateway.server.fast_path import CachedDecision, FastPath
 from rostra.gateway.server.router import KV_PATH, Head
-
-K = TypeVar("K")
-T = TypeVar("T")
 
 MAX_HEAD_BYTES: Final = 2048
 """Longer heads are always parsed."""
@@ -130,7 +127,7 @@ def _find_ends(data: bytes) -> tuple[int, int]:
     return (0, 0) if blank < 0 else (data.find(b"\r\n"), blank + 4)
 
 
-def _store(table: dict[K, T], key: K, value: T) -> None:
+def _store[K, T](table: dict[K, T], key: K, value: T) -> None:
     if len(table) >= MAX_HEADS:
         table.clear()
     table[key] = value

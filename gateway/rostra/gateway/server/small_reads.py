@@ -13,7 +13,7 @@ import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from itertools import chain, islice
-from typing import Any, Final, Protocol, TypeAlias
+from typing import Any, Final, Protocol
 
 from msgspec import Struct
 
@@ -72,10 +72,10 @@ class _PendingKeyRead(Struct, frozen=True):
     permissions: TokenPermissions
 
 
-_KeyQuery: TypeAlias = tuple[bytes | KeyPrefix, str]
+type _KeyQuery = tuple[bytes | KeyPrefix, str]
 """The requested key or prefix, and the token."""
-_Batch: TypeAlias = dict[_KeyQuery, list[_PendingKeyRead]]
-_QueueId: TypeAlias = tuple[Consistency, bool]
+type _Batch = dict[_KeyQuery, list[_PendingKeyRead]]
+type _QueueId = tuple[Consistency, bool]
 """Identifies a queue of batches by its consistency and whether it has lists. Lists have their own queues, so that single keys do not wait
 behind them."""
 

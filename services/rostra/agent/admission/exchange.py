@@ -9,7 +9,7 @@ import asyncio
 import re
 import ssl
 from collections.abc import Callable, Sequence
-from typing import Annotated, Final, TypeAlias
+from typing import Annotated, Final
 
 import msgspec
 from msgspec import Struct
@@ -102,7 +102,7 @@ class Renew(_RedactedMessage, frozen=True, tag="renew"):
     nothing."""
 
 
-Request: TypeAlias = ShowAuthority | Admit | AdmitLink | Renew
+type Request = ShowAuthority | Admit | AdmitLink | Renew
 
 
 class AdmissionResponse(_RedactedMessage, frozen=True, omit_defaults=True):

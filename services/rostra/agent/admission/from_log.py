@@ -10,7 +10,7 @@ import logging
 import uuid
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
-from typing import Final, NamedTuple, Protocol, TypeVar
+from typing import Final, NamedTuple, Protocol
 
 from msgspec.structs import replace
 
@@ -29,7 +29,6 @@ from rostra.errors import Conflict, RostraError, Unsupported
 
 log = logging.getLogger("rostra.agent")
 
-Result = TypeVar("Result")
 
 REQUEST_TIMEOUT_S: Final = 3.0
 RETRY_DELAY_S: Final = 0.5
@@ -144,7 +143,7 @@ class LogReader:
             await self._log.append(command.data, level=command.level, after_index=found.state.log_index)
         return found
 
-    async def _while_following(self, work: Callable[[], Awaitable[Result]]) -> Result:
+    async def _while_following[Result](self, work: Callable[[], Awaitable[Result]]) -> Result:
         """Follows the log in the background while ``work`` runs, and returns the result of ``work``."""
         results: list[Result] = []
 
@@ -154,7 +153,7 @@ class LogReader:
         await run_until_first_ends(follow=self._log.run(), read=do())
         return results[0]
 
-    async def _retrying(self, work: Callable[[], Awaitable[Result]]) -> Result:
+    async def _retrying[Result](self, work: Callable[[], Awaitable[Result]]) -> Result:
         """Returns the result of ``work``, and retries it after each error that may be temporary."""
         while True:
             try:

@@ -14,7 +14,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
 from ssl import PEM_FOOTER, SSLContext
-from typing import Final, TypeAlias
+from typing import Final
 
 from cryptography.x509 import InvalidVersion
 
@@ -38,7 +38,7 @@ log = logging.getLogger("rostra.agent")
 RETRY_DELAY_S: Final = 2.0
 RESTART_ADVICE: Final = "start this server with that file and an empty data directory"
 
-AdmitRequestFactory: TypeAlias = Callable[[bytes], Admit]
+type AdmitRequestFactory = Callable[[bytes], Admit]
 """A function that takes a server's certificate, and returns the admission request signed for that server."""
 
 

@@ -15,7 +15,7 @@ import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
@@ -49,7 +49,6 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("rostra.agent")
 
-Result = TypeVar("Result")
 
 MAX_SAVED_SERVERS: Final = 7
 """How many server addresses ``node.json`` stores."""
@@ -204,7 +203,7 @@ class Reporter:
         self._saved_servers = others
         self._saved_issuers = ports
 
-    async def _while_maintaining_files(self, work: Coroutine[Any, Any, Result]) -> Result:
+    async def _while_maintaining_files[Result](self, work: Coroutine[Any, Any, Result]) -> Result:
         """Awaits ``work``, and calls ``maintain_files`` meanwhile. ``work`` must not write files.
 
         ``work`` may wait for other machines for longer than a server's certificate remains valid.

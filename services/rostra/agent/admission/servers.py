@@ -8,7 +8,6 @@ import asyncio
 import random
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from itertools import chain
-from typing import TypeVar
 
 from rostra.agent.admission.exchange import Referred
 from rostra.common.model.addresses import host_port
@@ -20,8 +19,6 @@ from rostra.gossip.auto_join.finder import Finder
 from rostra.gossip.joining import MAX_AUTO_JOIN_ADDRESSES, resolve
 from rostra.gossip.wire.address import Address
 
-Result = TypeVar("Result")
-
 
 class NoAnswer(Unavailable):
     """No server has responded. ``reasons`` has the error of each address that was tried."""
@@ -31,7 +28,7 @@ class NoAnswer(Unavailable):
         self.reasons = reasons
 
 
-async def first_response(addresses: Iterable[str], send_to: Callable[[str], Awaitable[Result]]) -> Result:
+async def first_response[Result](addresses: Iterable[str], send_to: Callable[[str], Awaitable[Result]]) -> Result:
     """Calls ``send_to`` for one address after another, and returns the first response. Each address is tried once.
 
     A redirect (``Referred``) is followed only if it comes from one of ``addresses``. Raises ``PermissionDenied`` if a server refuses
@@ -55,7 +52,7 @@ async def first_response(addresses: Iterable[str], send_to: Callable[[str], Awai
     raise NoAnswer(reasons)
 
 
-async def fastest_response(addresses: Iterable[str], send_to: Callable[[str], Awaitable[Result]]) -> Result:
+async def fastest_response[Result](addresses: Iterable[str], send_to: Callable[[str], Awaitable[Result]]) -> Result:
     """Like ``first_response``, but tries all addresses concurrently, so that unresponsive ones do not delay the others."""
     attempts = [asyncio.create_task(first_response([each], send_to), name="admission: search") for each in dict.fromkeys(addresses)]
     reasons: list[Unavailable] = []

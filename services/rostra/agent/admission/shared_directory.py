@@ -7,7 +7,7 @@ then writes its own files. That flag gives them one shared private key (``node_k
 import asyncio
 import logging
 import os
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
@@ -32,7 +32,7 @@ def shares_directory_with_catalog(settings: Settings) -> bool:
 
 
 @contextmanager
-def writer_lock(settings: Settings) -> Iterator[None]:
+def writer_lock(settings: Settings) -> Generator[None]:
     """Holds the lock for writing this directory's admission files. Raises ``RostraError`` if another process holds it.
 
     Without ``-node-key-file``, no lock is needed, because only the gossip process writes.

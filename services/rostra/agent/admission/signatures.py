@@ -6,8 +6,6 @@ next cluster secrets in the name of an honest node.
 The signature covers the public key of the receiving server, so that server cannot replay the request to another one.
 """
 
-from typing import TypeVar
-
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -19,10 +17,8 @@ from rostra.agent.admission.exchange import Admit, Renew
 from rostra.agent.tls.authority import read_public_key
 from rostra.common.private_keys import load_private_key
 
-Signable = TypeVar("Signable", Admit, Renew)
 
-
-def signed(request: Signable, private_key: bytes, server_certificate: bytes) -> Signable:
+def signed[Signable: (Admit, Renew)](request: Signable, private_key: bytes, server_certificate: bytes) -> Signable:
     """Returns the request with a signature for the server that has this certificate. The key is in PEM, and the certificate in DER."""
     key = load_private_key(private_key)
     assert isinstance(key, ec.EllipticCurvePrivateKey), "the node has made it"

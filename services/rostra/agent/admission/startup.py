@@ -16,7 +16,7 @@ import logging
 import os
 import shlex
 import uuid
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
@@ -99,7 +99,7 @@ async def _ensure_admitted(loaded: Loaded, open_log: OpenLog | None, environment
 
 
 @contextmanager
-def _locked(settings: Settings) -> Iterator[DataDirectory]:
+def _locked(settings: Settings) -> Generator[DataDirectory]:
     locked_directory = DataDirectory(Path(settings.server.data_dir), settings.roles.run if settings.admission.is_apart else ["gossip"])
     try:
         yield locked_directory

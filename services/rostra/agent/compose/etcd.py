@@ -4,7 +4,7 @@ used again."""
 import logging
 import random
 import ssl
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
@@ -70,7 +70,7 @@ def build_on_etcd(process: ProcessContext, gossip: GossipClient) -> tuple[EtcdRo
 
 
 @asynccontextmanager
-async def open_log(settings: Settings, datacenter: str, *, backup: BackupPoint = NO_BACKUP) -> AsyncIterator[LogReader]:
+async def open_log(settings: Settings, datacenter: str, *, backup: BackupPoint = NO_BACKUP) -> AsyncGenerator[LogReader]:
     """Opens the log in etcd for reading, before the roles of an admitted server start and take a lease."""
     from rostra.agent.admission.from_log import LogReader  # it imports the catalog
 

@@ -9,7 +9,7 @@ Unknown fields are ignored. The read functions raise ``ValueError``, whose messa
 
 import hashlib
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgpack
 import msgspec
@@ -21,9 +21,6 @@ from rostra.common.model.catalog import NODE_MAINTENANCE, SERVICE_MAINTENANCE, C
 from rostra.local.core import MAINTENANCE
 from rostra.local.records import Registered
 from rostra.local.ttl_states import TtlState
-
-File = TypeVar("File")
-Record = TypeVar("Record", bound=Struct)
 
 SERVICES: Final = "services"
 CHECKS: Final = "checks"
@@ -141,14 +138,14 @@ def _definition(written: dict[str, Any]) -> CheckDefinition:
     return replace(definition, h2ping_plaintext=bool(definition.h2ping) and not written.get("H2PingUseTLS"), **thresholds)
 
 
-def _decoded(content: bytes, kind: type[File]) -> File:
+def _decoded[File](content: bytes, kind: type[File]) -> File:
     try:
         return msgspec.json.decode(content, type=kind)
     except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         raise ValueError(_CORRUPT) from None
 
 
-def _converted(kind: type[Record], written: dict[str, Any]) -> Record:
+def _converted[Record: Struct](kind: type[Record], written: dict[str, Any]) -> Record:
     """Converts decoded JSON to a record, with the converter for Consul snapshots, whose records have the same fields."""
     try:
         return from_consul(kind, msgpack.unpackb(msgpack.packb(written), raw=True))

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import TypeVar
 
 from rostra.agent.consul import files
 from rostra.common.agent_api.rules import validated
@@ -12,8 +11,6 @@ from rostra.errors import BadRequest
 from rostra.local.core import MAINTENANCE, LocalState
 from rostra.local.records import Registered
 from rostra.local.ttl_states import TtlState
-
-Found = TypeVar("Found")
 
 _NODE = Node("node", "")
 
@@ -39,7 +36,7 @@ class Registrations:
                 self._import_check(path, record, skipped_services)
         self.heartbeats |= {state.check_id: state for _, state in self._read(files.HEARTBEATS, files.read_heartbeat)}
 
-    def _read(self, part: str, read: Callable[[bytes], Found]) -> Iterator[tuple[Path, Found]]:
+    def _read[Found](self, part: str, read: Callable[[bytes], Found]) -> Iterator[tuple[Path, Found]]:
         for path in files.files_in(self._directory, part):
             try:
                 yield path, read(path.read_bytes())

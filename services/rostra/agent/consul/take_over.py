@@ -12,7 +12,7 @@ import logging
 import os
 import shutil
 import uuid
-from collections.abc import Iterator
+from collections.abc import Generator
 from pathlib import Path
 from typing import Final
 
@@ -94,7 +94,7 @@ def read_receipt(own: Path) -> Receipt:
 
 
 @contextlib.contextmanager
-def _exclusive_lock(directory: Path) -> Iterator[None]:
+def _exclusive_lock(directory: Path) -> Generator[None]:
     """Excludes the other processes of this node. The lock is on the directory itself, so that no lock file is added to it."""
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:

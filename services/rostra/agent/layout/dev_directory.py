@@ -8,7 +8,7 @@ import fcntl
 import logging
 import os
 import shutil
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
@@ -44,7 +44,7 @@ def open_dev_directory(settings: Settings, cleanup: ExitStack) -> DataDirectory 
 
 
 @contextmanager
-def _in_use(path: Path) -> Iterator[None]:
+def _in_use(path: Path) -> Generator[None]:
     """Holds a shared lock on the directory itself, which also keeps systemd-tmpfiles from cleaning it."""
     with _locked_descriptor(path) as descriptor:
         try:
@@ -57,7 +57,7 @@ def _in_use(path: Path) -> Iterator[None]:
 
 
 @contextmanager
-def _locked_descriptor(path: Path) -> Iterator[int]:
+def _locked_descriptor(path: Path) -> Generator[int]:
     """Creates the directory if necessary, and yields the descriptor that holds the lock."""
     while True:
         with suppress(FileExistsError):

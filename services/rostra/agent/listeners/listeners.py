@@ -53,7 +53,7 @@ ROLE_API: Final = "role API"
 ADVICE: Final = "use tls.internal_rpc with verify_incoming and verify_server_hostname"
 ROLE_KEEPALIVE_S: Final = (DEAD_PEER_TIMEOUT_S, DEAD_PEER_TIMEOUT_S)
 """Keepalive for the role listener of consensus. A catalog that has moved cannot attach until the stream from its old host has closed."""
-LinkMethods = Callable[[], Handlers] | None
+type LinkMethods = Callable[[], Handlers] | None
 """A function that returns the methods that the catalog serves to linked clusters, or None if the catalog is in another process."""
 
 

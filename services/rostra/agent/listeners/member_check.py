@@ -39,7 +39,7 @@ REMOVED: Final = (
 )
 UNKNOWN: Final = "cannot currently verify that this node is a member of the cluster"
 
-CallCatalog = Callable[[Callable[[aio.Channel], Awaitable[CheckMembersResponse]]], Awaitable[CheckMembersResponse]]
+type CallCatalog = Callable[[Callable[[aio.Channel], Awaitable[CheckMembersResponse]]], Awaitable[CheckMembersResponse]]
 
 
 class _CertificateHolder:

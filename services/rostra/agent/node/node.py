@@ -116,7 +116,7 @@ class Node:
         await take_turn("metrics of the node")  # the responses for many scrapes may arrive together
         return metrics_of(outcomes.done, [each for each in self.listed() if each.id != self.own.id])
 
-    async def logs(self, level: str, *, as_json: bool) -> AsyncGenerator[Sequence[StreamLogsResponse], None]:
+    async def logs(self, level: str, *, as_json: bool) -> AsyncGenerator[Sequence[StreamLogsResponse]]:
         """Yields the new log lines of all processes. If a process cannot be reached, this one logs a line that names it."""
         order = ProcessOrder(logs=StreamLogsRequest(level=level, json=as_json))
         lines: asyncio.Queue[Sequence[StreamLogsResponse]] = asyncio.Queue(1)
@@ -168,7 +168,7 @@ class Node:
             outcomes.missed = {name: reason for name, reason in self._all_missed(error).items() if name not in outcomes.done}
         return outcomes
 
-    def _relayed(self, order: ProcessOrder, timeout_s: float | None) -> AsyncGenerator[Any, None]:
+    def _relayed(self, order: ProcessOrder, timeout_s: float | None) -> AsyncGenerator[Any]:
         assert self._stub is not None
         return messages_of(partial(self._stub.Relay, timeout=timeout_s), RelayRequest(caller_id=self.own.id, order=order))
 

@@ -39,7 +39,7 @@ LINES_BATCH_SIZE: Final = 16
 MAX_LINE_CHARACTERS: Final = 15_000
 """Longer log lines are truncated, so that a message stays below the listener's size limit."""
 
-Reload = Callable[[], Awaitable[tuple[Sequence[str], Sequence[str]]]]
+type Reload = Callable[[], Awaitable[tuple[Sequence[str], Sequence[str]]]]
 
 
 class OwnProcess:
@@ -152,7 +152,7 @@ class OwnProcess:
         if self._drain_s is not None:
             asyncio.get_running_loop().call_later(self._drain_s, self._stop)
 
-    async def outcomes(self, order: ProcessOrder) -> AsyncGenerator[OrderOutcome, None]:
+    async def outcomes(self, order: ProcessOrder) -> AsyncGenerator[OrderOutcome]:
         """Executes an order, and yields its outcome. Only an order for logs has more than one."""
         try:
             if order.HasField("logs"):
@@ -204,7 +204,7 @@ def lacks_vote(engine: Engine | None) -> bool:
     return engine is not None and engine.state in ("learner", "unconfigured")
 
 
-async def _logs(request: StreamLogsRequest) -> AsyncGenerator[OrderOutcome, None]:
+async def _logs(request: StreamLogsRequest) -> AsyncGenerator[OrderOutcome]:
     if request.level not in LEVELS:
         raise BadRequest(f"Unknown log level: {request.level}", field="level")
     has_lines = asyncio.Event()

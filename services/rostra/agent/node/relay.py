@@ -24,7 +24,7 @@ import math
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 from grpc import aio
@@ -91,7 +91,7 @@ MAX_UNSENT: Final = 256
 _REPORTABLE_STATES: Final = (ProcessState.RUNNING.value, ProcessState.WAITING.value, ProcessState.STOPPED.value)
 _OWN_TAGS: Final = (AWAITS_TAG, DOWN_TAG, ROLES_TAG, TROUBLE_TAG, *HOST_TAGS.values())
 
-_Stored: TypeAlias = dict[str, bool | dict[str, Host]]
+type _Stored = dict[str, bool | dict[str, Host]]
 """The content of the file: for each role, whether it was down. Only a split server also has the key ``HOSTS_KEY``."""
 
 

@@ -2,14 +2,13 @@
 
 import asyncio
 from collections.abc import Awaitable
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rostra.errors import RostraError
 
 if TYPE_CHECKING:
     from rostra.agent.node.metrics_port import StartupProbes
 
-T = TypeVar("T")
 
 OPEN_AFTER_S: Final = 1.0
 """The delay before the port opens. A normal start is quicker, so a startup probe still covers the loading of the data."""
@@ -25,7 +24,7 @@ class WaitingPort:
         self._address = address
         self._probes: StartupProbes | None = None
 
-    async def during(self, what: str, work: Awaitable[T]) -> T:
+    async def during[T](self, what: str, work: Awaitable[T]) -> T:
         """Awaits ``work``. Meanwhile, the probes report the process as alive, but not ready because it is waiting for ``what``."""
         opening = asyncio.create_task(self._open(what), name="waiting port")
         try:

@@ -4,7 +4,7 @@ import contextlib
 import fcntl
 import os
 import shutil
-from collections.abc import Iterator
+from collections.abc import Generator
 from pathlib import Path
 
 from rostra.common.files.durable import make_directory
@@ -13,7 +13,7 @@ from rostra.errors import RostraError
 
 
 @contextlib.contextmanager
-def temporary_directory(path: Path) -> Iterator[None]:
+def temporary_directory(path: Path) -> Generator[None]:
     """Creates the directory, and removes it on exit. Also removes the directories that killed replicas have left beside it."""
     try:
         make_directory(path.parent)
@@ -39,7 +39,7 @@ def _remove_abandoned(parent: Path) -> None:
 
 
 @contextlib.contextmanager
-def _locked(directory: Path) -> Iterator[None]:
+def _locked(directory: Path) -> Generator[None]:
     """Holds the lock of the directory itself. Raises ``OSError`` if it is taken."""
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
     try:

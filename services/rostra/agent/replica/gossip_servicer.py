@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from rostra.common.role_clients.calls import messages_of, response_of
 from rostra.common.rpc.caller import acting_for
@@ -18,7 +18,6 @@ from rostra.views.servers import Servers
 if TYPE_CHECKING:
     from rostra.v1.gossip_pb2_grpc import GossipServiceAsyncStub
 
-T = TypeVar("T")
 
 ATTEMPT_TIMEOUT_S: Final = 1.5
 """How long to wait for one server's gossip service if there is another server to try."""
@@ -48,7 +47,7 @@ class ServersGossip:
     async def WatchMembers(self, request: gossip_pb2.WatchMembersRequest, context: Any) -> AsyncIterator[gossip_pb2.WatchMembersResponse]:
         """Forwards a server's stream. Raises ``Unavailable`` when the views switch servers, because only they detect a frozen server."""
 
-        async def open_stream(stub: Any) -> tuple[Any, AsyncGenerator[Any, None]]:
+        async def open_stream(stub: Any) -> tuple[Any, AsyncGenerator[Any]]:
             messages = messages_of(stub.WatchMembers, request)
             return await anext(messages, None), messages
 
@@ -59,7 +58,7 @@ class ServersGossip:
                 yield message
                 message = await connection.await_call(anext(messages, None), min(Reason))
 
-    async def _first_response(self, connection: Connection, call: Callable[[GossipServiceAsyncStub], Awaitable[T]]) -> T:
+    async def _first_response[T](self, connection: Connection, call: Callable[[GossipServiceAsyncStub], Awaitable[T]]) -> T:
         first = connection.upstream
         servers = [first, *(each for each in self._upstreams.candidates() if each.address != first.address)]
         failures, without_service = [], []

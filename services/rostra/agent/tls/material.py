@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rostra.agent.tls.lifetimes import Lifetime, authority_lifetimes
 from rostra.common.text.text_files import as_utf8
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 SIZE_MAX: Final = 1 << 20
 INTERNAL_RPC_SECTION: Final = "tls.internal_rpc"
 """The section with the certificate that other agents check."""
-T = TypeVar("T")
 _CERTIFICATE: Final = re.compile(rb"-----BEGIN (?:X509 )?CERTIFICATE-----[^-]*-----END (?:X509 )?CERTIFICATE-----")
 
 
@@ -131,7 +130,7 @@ class _Reader:
             return None
         return as_utf8(data)
 
-    def _parse(self, key: str, path: str, data: bytes | None, parse: Callable[[bytes], T]) -> T | None:
+    def _parse[T](self, key: str, path: str, data: bytes | None, parse: Callable[[bytes], T]) -> T | None:
         try:
             return None if data is None else parse(data)
         except ValueError:

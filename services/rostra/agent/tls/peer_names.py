@@ -9,7 +9,7 @@ from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.connector import CertificateNames
 from rostra.common.listener.who_may_call import Peer
 
-Properties = Mapping[str, Sequence[bytes]]
+type Properties = Mapping[str, Sequence[bytes]]
 """gRPC's ``auth_context`` of a call. It is empty unless the listener has demanded a certificate, and has verified it."""
 
 _FIRST_IN_PEM: Final = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]+)-----END CERTIFICATE-----")

@@ -6,7 +6,7 @@ Gossip alone cannot determine this, because after a restart it does not list the
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Final, TypeAlias
+from typing import Final
 
 from grpc import aio
 
@@ -26,8 +26,8 @@ MAX_QUERIED: Final = 16
 OWN_CONSENSUS: Final = ""
 """Stands for the address of this node's consensus, which need not be reachable at the announced one."""
 
-Status: TypeAlias = consensus_pb2.ConsensusServiceGetStatusResponse
-Outcome: TypeAlias = Status | RostraError
+Status = consensus_pb2.ConsensusServiceGetStatusResponse
+type Outcome = Status | RostraError
 
 
 class Elections:

@@ -18,7 +18,7 @@ from rostra.common.rpc.pages import CHUNK, RAISED_BYTES, Page, entries_after
 from rostra.errors import BadRequest
 from rostra.v1 import acl_pb2
 
-RecordPredicate = Callable[[AccessRecord], bool]
+type RecordPredicate = Callable[[AccessRecord], bool]
 
 
 class Filters(Struct, frozen=True):

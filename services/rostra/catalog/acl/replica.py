@@ -183,7 +183,7 @@ class AccessReplica:
                         Unavailable(f"no leader of datacenter {settings.primary} has confirmed that the replicated ACLs are up to date")
                     )
 
-    async def _next(self, responses: AsyncGenerator[Any, None]) -> AccessChanges:
+    async def _next(self, responses: AsyncGenerator[Any]) -> AccessChanges:
         try:
             with acting_for(self._settings.token()):
                 async with asyncio.timeout(SILENCE_TIMEOUT_S):

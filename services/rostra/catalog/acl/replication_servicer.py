@@ -35,7 +35,7 @@ PAUSE_FACTOR: Final = 5
 MAX_PAUSE_S: Final = 1.0
 """The upper limit of that pause. A slow receiver or network also lengthens a round, and must not delay the next deletion."""
 
-SentIndexes = dict[AccessKind, dict[str, int]]
+type SentIndexes = dict[AccessKind, dict[str, int]]
 """The modify index of each record that a stream has sent, by kind and key. After a restore, each changed record has a different index."""
 
 

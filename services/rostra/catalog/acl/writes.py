@@ -7,7 +7,7 @@ the person behind an OIDC login.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence, Set
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec import json
 from msgspec.structs import replace
@@ -34,9 +34,6 @@ from rostra.common.model.access_rules import MAX_TTL_S, MIN_TTL_S, check_lookup,
 from rostra.common.text.durations import format_go_duration
 from rostra.errors import BadRequest, NotFound, UnknownToken
 from rostra.hidden import HIDDEN
-
-T = TypeVar("T", Role, Token)
-N = TypeVar("N", Policy, Role)
 
 _ESCAPED: Final = str.maketrans({letter: f"\\u{ord(letter):04x}" for letter in "<>&"})
 """The characters that Go escapes in JSON."""
@@ -170,7 +167,7 @@ class AccessWriter:
                 raise BadRequest(f"ExpirationTime cannot be {word} than {limits}", field="ExpirationTime")
         return expiration_ns or self._time_ns + ttl_ns
 
-    def _with_resolved_links(self, record: T) -> T:
+    def _with_resolved_links[T: (Role, Token)](self, record: T) -> T:
         """Returns the record with its links resolved to IDs, and without duplicates."""
         for templated in record.templated_policies:
             render(templated.template, templated.name)  # refuses unknown templates, and missing names
@@ -184,7 +181,7 @@ class AccessWriter:
         )
         return replace(linked, roles=self._ids(linked.roles, self._tables.roles, "role")) if isinstance(linked, Token) else linked
 
-    def _ids(self, links: Iterable[Link], table: AccessTable[N], kind: str) -> tuple[Link, ...]:
+    def _ids[N: (Policy, Role)](self, links: Iterable[Link], table: AccessTable[N], kind: str) -> tuple[Link, ...]:
         found: dict[Link, None] = {}
         for link in links:
             if link.id:

@@ -5,7 +5,7 @@ and removes (outbound links).
 """
 
 import contextlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import asdict
@@ -76,7 +76,7 @@ class LinkServicer(Servicer, LinkServiceServicer):
         return link_pb2.ListLinksResponse(links=[*map(_outbound, await self._reader.list()), *inbound])
 
     @contextlib.asynccontextmanager
-    async def _change(self, verb: str, name: str, header: common_pb2.RequestHeader) -> AsyncIterator[Caller]:
+    async def _change(self, verb: str, name: str, header: common_pb2.RequestHeader) -> AsyncGenerator[Caller]:
         """Authorizes the change that the block makes, and audits its outcome."""
         if len(name) > MAX_NAME:
             raise BadRequest(f"Name: expected a DNS label of at most {MAX_NAME} characters", field="Name")

@@ -5,7 +5,7 @@ does to its own node.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.tables import Key, Table
@@ -16,7 +16,6 @@ from rostra.errors import Conflict
 
 CHUNK: Final = 32
 """Number of records that a listing reads from the store at a time."""
-R = TypeVar("R", Service, Check)
 
 
 class NodeView:
@@ -64,7 +63,7 @@ class NodeView:
         checks = {fold(check.check_id): check for service_id in {"", *concerning} for check in self.checks_of(service_id)}
         return (self._with_output(checks[check_id]) for check_id in sorted(checks) if check_id > fold(after))
 
-    def _records_after(self, table: Table[Key, R], after: str) -> Iterator[R]:
+    def _records_after[R: (Service, Check)](self, table: Table[Key, R], after: str) -> Iterator[R]:
         """Yields this node's records whose IDs sort after ``after``, in order."""
         for (node, _), record in entries_after(lambda key: table.after(key, CHUNK), (self.node.name, fold(after))):
             if node != self.node.name:

@@ -9,7 +9,7 @@ nodes. A restore marks an instance as *unconfirmed* with a maintenance check, un
 import re
 from collections.abc import Sequence
 from itertools import chain
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -34,8 +34,6 @@ _FIELDS: Final = {"args": "Args"}
 _CREDENTIALS: Final = re.compile(r"([^/?#]*//)?[^/?#]*@")
 _HOST: Final = re.compile(r"(?:\w+://)?(\[[^]]*]|[^:/?#]*)")
 _IS_PUBLIC: Final = "at a gateway replica, because every reader of the service can see the check's definition"
-
-R = TypeVar("R", Service, Check)
 
 
 class Plan(Struct, frozen=True):
@@ -185,6 +183,6 @@ def _targets_loopback(check: Check) -> bool:
     return any(host is not None and is_loopback(host[1].strip("[]") or "localhost") for host in hosts)
 
 
-def _is_stored(new: R, old: R | None) -> bool:
+def _is_stored[R: (Service, Check)](new: R, old: R | None) -> bool:
     """Whether ``old`` equals ``new`` apart from the log indexes."""
     return old is not None and replace(new, create_index=old.create_index, modify_index=old.modify_index) == old

@@ -7,7 +7,7 @@ batch of TTL heartbeats.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Any, Final
@@ -140,7 +140,7 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
         return await self._leader.run_on_leader(run_locally, forward, timeout_s(request.header))
 
     @asynccontextmanager
-    async def _until_another_leader(self) -> AsyncIterator[None]:
+    async def _until_another_leader(self) -> AsyncGenerator[None]:
         """Interrupts the block with ``NotLeader`` when another leader is elected, so that a frozen leader does not use up the timeout."""
         leader = self._leadership.current.leader
 

@@ -5,7 +5,7 @@ repeats the write, perhaps through another server. Both attempts then get a line
 """
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator
 from contextlib import contextmanager
 from types import TracebackType
 from typing import Final
@@ -18,7 +18,7 @@ from rostra.common.model.changes import Command
 from rostra.common.rpc.caller import TOKEN, client_addresses
 from rostra.errors import Busy, PermissionDenied, RostraError, Unavailable, UnknownOutcome
 
-OutcomeCallback = Callable[[CommandOutcome], None]
+type OutcomeCallback = Callable[[CommandOutcome], None]
 
 CLIENT_LEFT: Final = CommandOutcome(0, UnknownOutcome("the client disconnected before the outcome was known"))
 
@@ -52,7 +52,7 @@ class AuditLog:
         return TaskRecording(self, write, request_id) if self.is_on else Recording()
 
     @contextmanager
-    def record_denial(self, write: Command | Change, request_id: bytes = b"") -> Iterator[None]:
+    def record_denial(self, write: Command | Change, request_id: bytes = b"") -> Generator[None]:
         """Records the write only if the block raises ``PermissionDenied``. Use it for a check that comes before ``record``."""
         try:
             yield

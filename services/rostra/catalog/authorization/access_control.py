@@ -40,7 +40,7 @@ MAX_CALLERS: Final = 65_536
 """Maximum number of cached callers. The cache is also cleared whenever an ACL record changes."""
 
 
-CheckRules = Callable[[str], Sequence[str]]
+type CheckRules = Callable[[str], Sequence[str]]
 """Parses the rules of a policy, in a thread. Raises ``BadRequest`` for invalid ones. Returns a warning for each rule that has no effect."""
 
 

@@ -4,7 +4,7 @@ A link is a reference from a token or role to a policy or role.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from msgspec import Struct
@@ -23,9 +23,6 @@ from rostra.common.model.access import (
     digest,
 )
 from rostra.common.model.access_rules import check_lookup, config_of
-
-A = TypeVar("A", bound=AccessRecord)
-N = TypeVar("N", Policy, Role)
 
 HIDDEN: Final = "<hidden>"
 """Consul's placeholder for a secret that the caller may not see."""
@@ -75,7 +72,7 @@ def linked_ids(tables: AccessTables, token: Token) -> frozenset[str]:
     return frozenset(each.id for each in found)
 
 
-def with_link_names(tables: AccessTables, record: A) -> A:
+def with_link_names[A: AccessRecord](tables: AccessTables, record: A) -> A:
     """Returns the record as responses show it: its links include names, and links to deleted records are omitted."""
     if isinstance(record, Role):
         return replace(record, policies=_named(tables.policies, record.policies))
@@ -87,7 +84,7 @@ def with_link_names(tables: AccessTables, record: A) -> A:
     return record
 
 
-def without_secrets(record: A) -> A:
+def without_secrets[A: AccessRecord](record: A) -> A:
     """Returns the record for a caller with only read permission. Unlike in Consul, an auth method's credentials are hidden too."""
     if isinstance(record, Token):
         return replace(record, secret_id=HIDDEN if record.secret_id else "")
@@ -112,9 +109,9 @@ def _policy_links(token: Token, roles: Sequence[Role]) -> Sequence[Link]:
     return (*token.policies, *(link for role in roles for link in role.policies))
 
 
-def _linked(table: AccessTable[N], links: Iterable[Link]) -> Iterator[N]:
+def _linked[N: (Policy, Role)](table: AccessTable[N], links: Iterable[Link]) -> Iterator[N]:
     return (record for link in links if (record := table.get(link.id)) is not None)
 
 
-def _named(table: AccessTable[N], links: Sequence[Link]) -> tuple[Link, ...]:
+def _named[N: (Policy, Role)](table: AccessTable[N], links: Sequence[Link]) -> tuple[Link, ...]:
     return tuple(Link(record.id, record.name) for record in _linked(table, links))

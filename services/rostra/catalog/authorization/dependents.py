@@ -1,12 +1,9 @@
 """A reverse index from records to the objects that depend on them, so that a change does not need a scan of all objects. Pure."""
 
 from collections.abc import Collection
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 
-class Dependents(Generic[T]):
+class Dependents[T]:
     """Objects, indexed by the keys of the records that they depend on."""
 
     def __init__(self) -> None:

@@ -17,7 +17,7 @@ import secrets
 import tempfile
 import time
 import weakref
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Generator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from typing import IO, Final, NamedTuple
@@ -437,7 +437,7 @@ class _Spool:
 
 
 @contextmanager
-def _disk_errors_as_unavailable() -> Iterator[None]:
+def _disk_errors_as_unavailable() -> Generator[None]:
     try:
         yield
     except OSError as error:

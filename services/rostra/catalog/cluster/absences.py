@@ -7,7 +7,7 @@ Every server keeps its own countdown, so a change of leader does not restart it.
 """
 
 from collections.abc import Hashable, Iterable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 REJOIN_S: Final = 20.0
 """The grace period. Half of it must pass while a leader is known, because a server without one may have no network. The last half must pass
@@ -15,10 +15,8 @@ while gossip is continuously available, because a restarted gossip role knows no
 MAX_STEP_S: Final = 3.0
 """A longer gap between two ticks counts as only this long, because gossip was unavailable or this process was stalled."""
 
-K = TypeVar("K", bound=Hashable)
 
-
-class Absences(Generic[K]):
+class Absences[K: Hashable]:
     """The remaining grace period of each missing node."""
 
     def __init__(self) -> None:

@@ -22,7 +22,7 @@ import enum
 import logging
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -82,7 +82,7 @@ class MembershipChange(Struct, frozen=True):
     reason: str
 
 
-MemberKey: TypeAlias = tuple[str, str]
+type MemberKey = tuple[str, str]
 """Identifies a Raft member: its node ID and store ID."""
 
 

@@ -12,7 +12,7 @@ import itertools
 import logging
 import random
 from collections.abc import Collection, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from rostra.catalog.cluster.absences import Absences
 from rostra.catalog.cluster.member_tracker import GOSSIP_TIMEOUT_S, MemberTracker
@@ -33,7 +33,7 @@ INTERVAL_S: Final = 1.0
 MOVED_PROBE_TICKS: Final = 5
 """While nothing changes, a node that gossip lists at another address is probed once in this many intervals."""
 
-NameAndId: TypeAlias = tuple[str, str]
+type NameAndId = tuple[str, str]
 
 
 class MissingNodes:

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from heapq import merge
 from itertools import groupby
 from operator import attrgetter
-from typing import Final, TypeAlias
+from typing import Final
 
 from rostra.catalog.store.changes import Changes, KeyEffect, Restore
 from rostra.catalog.store.effects import Effect
@@ -35,7 +35,7 @@ COUNT_BATCH_SIZE: Final = 64
 MAX_DESCRIPTION: Final = 200
 MILLISECOND_NS: Final = 1_000_000
 
-AnyEffect: TypeAlias = Effect | KeyEffect
+type AnyEffect = Effect | KeyEffect
 _index = attrgetter("index")
 _time_ns = attrgetter("time_ns")
 

@@ -5,7 +5,7 @@ The order is: names that equal the text, names that start with it, names that co
 
 import enum
 from collections.abc import Iterable, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -42,7 +42,7 @@ class Hit(Struct, frozen=True):
     state: State | None = None
 
 
-Order: TypeAlias = tuple[int, HitKind, str, str, str]
+type Order = tuple[int, HitKind, str, str, str]
 
 
 class Finder:

@@ -8,8 +8,8 @@ from rostra.catalog.console.finder import Hit
 from rostra.catalog.console.impact import Impact
 from rostra.catalog.console.locks import Lock
 from rostra.catalog.console.overview import Problem
-from rostra.catalog.console.rows import MILLISECOND_NS, InstanceRow, NodeRow, ServiceRow
-from rostra.catalog.console.window import R, Selected, Window
+from rostra.catalog.console.rows import MILLISECOND_NS, InstanceRow, NodeRow, Row, ServiceRow
+from rostra.catalog.console.window import Selected, Window
 from rostra.catalog.core.assignments import Assignment, Assignments
 from rostra.catalog.store.health_summary import State, state_of
 from rostra.common.model.address_parsing import endpoint_of
@@ -32,7 +32,7 @@ def window_from_proto(message: console_pb2.Window) -> Window:
     return Window(message.query, state, message.tag, message.sort, message.after, message.limit)
 
 
-def summary_to_proto(selected: Selected[R], meta: common_pb2.ReadMeta, now_ms: int) -> console_pb2.ListSummary:
+def summary_to_proto[R: Row](selected: Selected[R], meta: common_pb2.ReadMeta, now_ms: int) -> console_pb2.ListSummary:
     return console_pb2.ListSummary(
         meta=meta,
         now_ms=now_ms,

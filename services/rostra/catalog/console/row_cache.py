@@ -10,7 +10,7 @@ anything is counted.
 import asyncio
 from collections.abc import Callable, Mapping
 from operator import itemgetter
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from msgspec import Struct
 
@@ -33,10 +33,8 @@ IDLE_TIMEOUT_S: Final = 180.0
 MAX_VISIBLE_SETS: Final = 16
 """Maximum number of visible sets whose rows are cached. The least recently used is evicted."""
 
-Row = TypeVar("Row", ServiceRow, NodeRow)
 
-
-class _CachedRow(Struct, Generic[Row], frozen=True, gc=False):
+class _CachedRow[Row: (ServiceRow, NodeRow)](Struct, frozen=True, gc=False):
     """A row and the applied index, ``as_of``, from before it was computed. The row is valid until its topic changes after that index."""
 
     topic: Topic

@@ -38,10 +38,10 @@ from rostra.catalog.console.messages import (
 )
 from rostra.catalog.console.overview import MAX_PROBLEMS, Problems, gone_services, healthy_since_ms
 from rostra.catalog.console.row_cache import RowCache
-from rostra.catalog.console.rows import NodeRow, ServiceRow
+from rostra.catalog.console.rows import NodeRow, Row, ServiceRow
 from rostra.catalog.console.scans import has_too_many_keys, instances, search
 from rostra.catalog.console.unrun_checks import UnrunChecks
-from rostra.catalog.console.window import R, Selected, Selection, row_limit
+from rostra.catalog.console.window import Selected, Selection, row_limit
 from rostra.catalog.core.assignments import Assignments, is_owned_by_session
 from rostra.catalog.discovery import reads as queries
 from rostra.catalog.federation.datacenters import in_any_datacenter
@@ -316,13 +316,13 @@ def _service_rows(rows: Iterable[ServiceRow], *, separate_maintenance: bool) -> 
     return map(ServiceRow.with_separate_maintenance, rows) if separate_maintenance else rows
 
 
-async def _select(selection: Selection[R], rows: Iterable[R]) -> Selected[R]:
+async def _select[R: Row](selection: Selection[R], rows: Iterable[R]) -> Selected[R]:
     async for row in in_slices(rows, await start_request()):
         selection.add(row)
     return selection.result()
 
 
-async def _messages(selected: Selected[R], convert: Callable[[R], Any]) -> tuple[list[Any], Selected[R]]:
+async def _messages[R: Row](selected: Selected[R], convert: Callable[[R], Any]) -> tuple[list[Any], Selected[R]]:
     """Converts as many of the selected rows as fit into a response. Returns the messages, and the selection cut to match."""
     messages: list[Any] = []
     size = 0

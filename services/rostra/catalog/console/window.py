@@ -6,7 +6,7 @@ A page's cursor is a sort key, not a reference to a row. The next page is theref
 import re
 from collections import Counter
 from collections.abc import Callable, Mapping
-from typing import Final, Generic, TypeAlias, TypeVar
+from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -19,9 +19,8 @@ from rostra.errors import BadRequest
 DEFAULT_ROWS: Final = 200
 MAX_ROWS: Final = 1000
 
-SortKey: TypeAlias = tuple[int, int, str]
+type SortKey = tuple[int, int, str]
 """A row's position in a sort order. The last element is the row's key, so no two rows have the same sort key."""
-R = TypeVar("R", bound=Row)
 
 _CURSOR: Final = re.compile(r"([0-3])\.([0-9]{1,19})\.(.*)", re.DOTALL)
 _STATE_ORDER: Final = {CRITICAL: 0, WARNING: 1, MAINTENANCE: 2, PASSING: 3}
@@ -44,7 +43,7 @@ class Window(Struct, frozen=True):
     limit: int = 0
 
 
-class Selected(Struct, Generic[R], frozen=True):
+class Selected[R: Row](Struct, frozen=True):
     """One page of a list, with counts for the whole list. ``more`` says whether other rows follow. ``total`` and ``counts`` cover all rows,
     and ``matching`` those that pass the filter."""
 
@@ -68,7 +67,7 @@ class Selected(Struct, Generic[R], frozen=True):
         return self if count >= len(self.keyed_rows) else replace(self, keyed_rows=self.keyed_rows[:count], more=True)
 
 
-class Selection(Generic[R]):
+class Selection[R: Row]:
     """Builds one page from rows that are added one by one. Raises ``BadRequest`` for an invalid window."""
 
     def __init__(self, window: Window) -> None:

@@ -9,7 +9,7 @@ datacenter.
 """
 
 from collections.abc import Iterable
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -39,8 +39,6 @@ from rostra.common.model.access import (
 )
 from rostra.common.model.admission import ClusterSecrets, SecretDates
 from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied, UnknownToken
-
-R = TypeVar("R", Policy, Role, Token, AuthMethod, BindingRule, Bootstrap, Secrets)
 
 MAX_EXPIRED: Final = 1024
 """Maximum number of expired tokens that one command removes. That takes a few milliseconds."""
@@ -223,7 +221,7 @@ def with_ancestors(cluster_secrets: ClusterSecrets, clusters: Iterable[str]) -> 
     return replace(cluster_secrets, ancestors=tuple(dict.fromkeys(filter(None, (*cluster_secrets.ancestors, *clusters)))))
 
 
-def _with_indexes(moment: Moment, record: R, old: R | None) -> R:
+def _with_indexes[R: (Policy, Role, Token, AuthMethod, BindingRule, Bootstrap, Secrets)](moment: Moment, record: R, old: R | None) -> R:
     """Returns the record with the create and modify indexes of a write at ``moment``."""
     return replace(record, create_index=moment.index if old is None else old.create_index, modify_index=moment.index)
 

@@ -12,7 +12,7 @@ snapshot.
 import copy
 import enum
 from collections.abc import Iterable, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -27,10 +27,6 @@ from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, RESER
 from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.catalog import SERF_HEALTH, Check, Deregistration, Node, RestoreTerms, Revived
 from rostra.errors import Conflict
-
-TokenOrRole = TypeVar("TokenOrRole", Token, Role)
-KeptRecord = TypeVar("KeptRecord", Token, Node, Check)
-PolicyOrRole = TypeVar("PolicyOrRole", Policy, Role)
 
 MAX_NAME_PREFIX: Final = 90
 """Characters kept of a name when a hyphen and an ID are appended, so that the result stays within 128 characters."""
@@ -172,7 +168,7 @@ def _copy_into(empty: AccessTable[Any], source: AccessTable[Any]) -> AccessTable
     return empty
 
 
-def _revived_named(
+def _revived_named[PolicyOrRole: (Policy, Role)](
     saved: AccessTable[PolicyOrRole], current: AccessTable[PolicyOrRole], keys: Iterable[str], moment: Moment
 ) -> dict[str, PolicyOrRole]:
     """Returns the file's records with these keys. One that was deleted and recreated gets the new ID, because the current links refer to
@@ -222,7 +218,7 @@ def _keep_tokens(saved: AccessTables, current: AccessTables, kept_tokens: Mappin
     )
 
 
-def _without_dead_links(record: TokenOrRole, current: AccessTables, moment: Moment) -> TokenOrRole:
+def _without_dead_links[TokenOrRole: (Token, Role)](record: TokenOrRole, current: AccessTables, moment: Moment) -> TokenOrRole:
     """Returns the record without its links to deleted policies and roles. They would grant permissions again if the file restored their
     targets."""
     cleaned = replace(record, policies=tuple(link for link in record.policies if link.id.lower() in current.policies))
@@ -234,7 +230,7 @@ def _without_dead_links(record: TokenOrRole, current: AccessTables, moment: Mome
     return record if cleaned == record else replace(cleaned, modify_index=moment.index)
 
 
-def _put_named(table: AccessTable[PolicyOrRole], kept: Mapping[str, PolicyOrRole], moment: Moment) -> None:
+def _put_named[PolicyOrRole: (Policy, Role)](table: AccessTable[PolicyOrRole], kept: Mapping[str, PolicyOrRole], moment: Moment) -> None:
     """Stores current policies or roles in the table. Any other record with one of their names gets its ID appended to its name."""
     names = {record.name.lower() for record in kept.values()}
     for key, record in [each for each in table.items() if each[0] not in kept and each[1].name.lower() in names]:
@@ -268,6 +264,6 @@ def _keep_nodes(store: Store, current_store: Store, members: Mapping[str, str], 
             store.set_check((name, serf), health)
 
 
-def _needs_update(staged: KeptRecord | None, kept: KeptRecord) -> bool:
+def _needs_update[KeptRecord: (Token, Node, Check)](staged: KeptRecord | None, kept: KeptRecord) -> bool:
     """Whether ``kept`` must replace the staged record. Most are the same as in the file, and comparing is much faster than storing."""
     return staged is None or staged.modify_index < kept.modify_index or replace(staged, modify_index=kept.modify_index) != kept

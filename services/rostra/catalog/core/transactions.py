@@ -6,7 +6,7 @@ texts are those of Consul 1.8.7.
 """
 
 from collections.abc import Iterable, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -37,7 +37,7 @@ MAX_RESULT_BYTES: Final = 2 * 1024 * 1024
 KEY_OVERHEAD: Final = 64
 """Bytes that each key counts toward that limit in addition to its name and value."""
 
-Record: TypeAlias = KeyValue | Node | Service | Check
+type Record = KeyValue | Node | Service | Check
 
 
 def run(store: Store, moment: Moment, transaction: Transaction) -> TransactionResult:

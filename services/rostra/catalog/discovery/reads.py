@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, islice, takewhile
-from typing import Final, TypeVar
+from typing import Final
 
 from sortedcontainers import SortedDict
 
@@ -19,8 +19,6 @@ from rostra.common.rpc.pages import CHUNK, NamedPage, entries_after
 
 FIRST: Final[Key] = ("", "")
 """A key that sorts before all others. Also used for the entries of an unpaginated list, which need no key."""
-
-R = TypeVar("R", bound=VersionedRecord)
 
 
 def last_change(state: CatalogState, topics: Iterable[Topic]) -> int:
@@ -46,7 +44,7 @@ class Entries:
         self._after = page.after
         self._is_whole = page.is_whole
 
-    def of_table(self, table: Callable[[Store], Table[str, R]]) -> Iterator[tuple[str, R]]:
+    def of_table[R: VersionedRecord](self, table: Callable[[Store], Table[str, R]]) -> Iterator[tuple[str, R]]:
         """Yields the records of a table whose keys are names or IDs."""
         if self._is_whole:
             return table(self._store()).capture()
@@ -143,7 +141,7 @@ def _captured_summaries(
         yield name, ServiceSummary(name, tuple(sorted(in_use)), instances[name])
 
 
-def _on_node(table: Callable[[], Table[Key, R]], node: str, after: str) -> Iterator[tuple[Key, R]]:
+def _on_node[R: VersionedRecord](table: Callable[[], Table[Key, R]], node: str, after: str) -> Iterator[tuple[Key, R]]:
     return takewhile(lambda entry: entry[0][0] == node, entries_after(lambda key: table().after(key, CHUNK), (node, after)))
 
 

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from functools import partial
 from itertools import islice
 from operator import attrgetter
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 from msgspec import Struct
@@ -45,8 +45,8 @@ from rostra.v1.common_pb2 import ReadMeta
 
 TOO_LARGE_ADVICE: Final = 'select fewer entries with a filter, or set "paged" instead of "near"'
 
-ListRequest: TypeAlias = catalog_pb2.ListNodesRequest | catalog_pb2.ListServiceInstancesRequest | catalog_pb2.ListChecksRequest
-ListResponse: TypeAlias = catalog_pb2.ListNodesResponse | catalog_pb2.ListServiceInstancesResponse | catalog_pb2.ListChecksResponse
+type ListRequest = catalog_pb2.ListNodesRequest | catalog_pb2.ListServiceInstancesRequest | catalog_pb2.ListChecksRequest
+type ListResponse = catalog_pb2.ListNodesResponse | catalog_pb2.ListServiceInstancesResponse | catalog_pb2.ListChecksResponse
 
 
 class _ListRead(Struct, frozen=True, kw_only=True):

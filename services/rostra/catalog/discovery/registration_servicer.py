@@ -31,7 +31,7 @@ from rostra.common.telemetry.dns_names import warn_about_dns_names
 from rostra.errors import BadRequest, Conflict
 from rostra.v1 import common_pb2, registration_pb2, registration_pb2_grpc
 
-Renew = Callable[[str], Awaitable[None]]
+type Renew = Callable[[str], Awaitable[None]]
 """Renews a session on the leader."""
 _HEADER: Final = common_pb2.RequestHeader()
 """An empty header. A stream's writes need no client request ID, because repeating a message has the same effect."""

@@ -22,7 +22,7 @@ UNDECIDED_RETRY_S: Final = 1.0
 
 _LIVING: Final = (MemberStatus.ALIVE, MemberStatus.LEAVING)
 
-FindMembers = Callable[[str], Sequence[Member]]
+type FindMembers = Callable[[str], Sequence[Member]]
 """Returns the LAN members with this name, ignoring case."""
 
 

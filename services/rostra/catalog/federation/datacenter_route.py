@@ -14,7 +14,7 @@ import itertools
 import math
 import random
 from collections import deque
-from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Callable, Generator, Sequence
 from typing import Any, Final
 
 from grpc import aio
@@ -135,7 +135,7 @@ class DatacenterRoute:
         self._upstreams = [Upstream(address, self._channels[address][0].channel) for address in addresses]
 
     @contextlib.asynccontextmanager
-    async def choose_server(self) -> AsyncIterator[tuple[Connection, aio.Channel]]:
+    async def choose_server(self) -> AsyncGenerator[tuple[Connection, aio.Channel]]:
         """Yields the server for one call, and a channel to it. Waits while a failover is in progress. Raises ``NoPath``.
 
         If no server accepts a Watch stream, a random one is used: it may still serve this call, or return an error that says why not.
@@ -153,7 +153,7 @@ class DatacenterRoute:
             yield self._connections[address], channel
 
     @contextlib.contextmanager
-    def channel_to(self, address: str) -> Iterator[aio.Channel]:
+    def channel_to(self, address: str) -> Generator[aio.Channel]:
         """Yields a channel with room for one more call. Raises ``NoPath`` if the server is gone."""
         channels = self._channels.get(address)
         if channels is None:

@@ -14,7 +14,7 @@ import math
 import random
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from grpc import aio
 
@@ -42,15 +42,13 @@ MAX_HEDGED_SERVERS: Final = 3
 NO_POOL_RETRY_S: Final = 5.0
 """Delay before gossip is queried again if it has no WAN pool."""
 
-ConnectToServer = Callable[[str, str], aio.Channel]
+type ConnectToServer = Callable[[str, str], aio.Channel]
 """Opens a channel to a server, given its HOST:PORT and its datacenter."""
 
-Stub = Callable[[aio.Channel], Any]
+type Stub = Callable[[aio.Channel], Any]
 """A generated stub class."""
-RemoteMethod = Callable[[aio.Channel], Callable[..., Any]]
+type RemoteMethod = Callable[[aio.Channel], Callable[..., Any]]
 """Returns the method of a stub on this channel: ``lambda channel: SnapshotServiceStub(channel).SaveSnapshot``."""
-
-T = TypeVar("T")
 
 
 class CallKind(enum.Enum):
@@ -250,7 +248,7 @@ class DatacenterRouter:
 
     async def forward_stream(
         self, method: RemoteMethod, datacenter: str, first: Any, more: Any = None, kind: CallKind = CallKind.REPEATABLE
-    ) -> AsyncGenerator[Any, None]:
+    ) -> AsyncGenerator[Any]:
         """Forwards ``first``, or a stream of ``first`` and then ``more``, to the chosen server of ``datacenter``, and yields its responses.
         Raises ``NoPath``."""
         route = await self._route(datacenter)
@@ -330,7 +328,7 @@ class DatacenterRouter:
                 route.set_servers(others[name].servers if route.is_kept else ())
 
 
-async def _await_on_route(connection: Connection, kind: CallKind, response: Awaitable[T]) -> T:
+async def _await_on_route[T](connection: Connection, kind: CallKind, response: Awaitable[T]) -> T:
     """Awaits the response. Raises an error, depending on ``kind``, if the route leaves the server first."""
     match kind:
         case CallKind.REPEATABLE:
@@ -381,8 +379,8 @@ def _median(trips: Sequence[float]) -> float:
     return statistics.median(trips)
 
 
-UnaryMethod = Callable[[Any, Any, Any], Awaitable[Any]]
-StreamMethod = Callable[[Any, Any, Any], AsyncIterator[Any]]
+type UnaryMethod = Callable[[Any, Any, Any], Awaitable[Any]]
+type StreamMethod = Callable[[Any, Any, Any], AsyncIterator[Any]]
 
 
 def in_any_datacenter(stub: Stub, as_forwarded: Callable[[Any], Any] = lambda request: request) -> Callable[[UnaryMethod], UnaryMethod]:

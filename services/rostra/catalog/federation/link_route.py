@@ -13,7 +13,7 @@ import asyncio
 import contextlib
 import random
 import re
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncGenerator, Callable, Sequence
 from typing import Any, Final, Protocol
 
 import msgspec
@@ -122,7 +122,7 @@ class LinkRoute(DatacenterRoute):
             await super().wait_until_open()
 
     @contextlib.asynccontextmanager
-    async def choose_server(self) -> AsyncIterator[tuple[Connection, aio.Channel]]:
+    async def choose_server(self) -> AsyncGenerator[tuple[Connection, aio.Channel]]:
         async with super().choose_server() as found:
             self.require_up()
             yield found

@@ -30,7 +30,7 @@ from rostra.errors import NotReady, PermissionDenied, RostraError, Unavailable, 
 
 TOKEN_CHANGED: Final = "a token on this stream has gained or lost the permission to use the link"  # noqa: S105 (no secret)
 
-Exchange = Callable[[Any, Any, CallTokens, str], AsyncGenerator[Any, None]]
+type Exchange = Callable[[Any, Any, CallTokens, str], AsyncGenerator[Any]]
 """Yields the responses of one call. Takes the provider's method, the request or requests, the call's tokens, and the caller's secret."""
 
 
@@ -81,7 +81,7 @@ class LinkChannel(Channel):
 
     async def _serve(
         self, path: str, exchange: Exchange, method: Any, request: Any, context: Any, *, is_shared: bool = False
-    ) -> AsyncGenerator[Any, None]:
+    ) -> AsyncGenerator[Any]:
         """Yields the responses of a call until one of its tokens gains or loses its permission.
 
         ``is_shared`` says that the call serves many tokens. It then fails with a retryable error, so that its client resumes.
@@ -106,11 +106,11 @@ class LinkChannel(Channel):
         except RostraError as error:
             raise rpc_from_error(error) from None
 
-    async def _unary(self, method: Any, request: Any, tokens: CallTokens, secret: str) -> AsyncGenerator[Any, None]:
+    async def _unary(self, method: Any, request: Any, tokens: CallTokens, secret: str) -> AsyncGenerator[Any]:
         await _authorize(tokens, secret)
         yield require_decoded(await method(filtered(request, self._member)))
 
-    async def _stream(self, method: Any, request: Any, tokens: CallTokens, secret: str) -> AsyncGenerator[Any, None]:
+    async def _stream(self, method: Any, request: Any, tokens: CallTokens, secret: str) -> AsyncGenerator[Any]:
         await _authorize(tokens, secret)
         call = method(filtered(request, self._member))
         try:
@@ -119,7 +119,7 @@ class LinkChannel(Channel):
         finally:
             call.cancel()
 
-    async def _watch(self, method: Any, requests: Any, tokens: CallTokens, secret: str) -> AsyncGenerator[Any, None]:
+    async def _watch(self, method: Any, requests: Any, tokens: CallTokens, secret: str) -> AsyncGenerator[Any]:
         call = method()
         try:
             async with aclosing(WatchFilter(call, self._member, tokens, secret).responses(requests)) as responses:
@@ -135,7 +135,7 @@ async def _authorize(tokens: CallTokens, secret: str) -> None:
     tokens.follow(secret, is_permitted=True)
 
 
-async def _isolated(responses: AsyncGenerator[Any, None]) -> AsyncGenerator[Any, None]:
+async def _isolated(responses: AsyncGenerator[Any]) -> AsyncGenerator[Any]:
     """Runs a call without the caller's token, address and trace, so that no channel can add them. It needs a task of its own."""
     TOKEN.set("")
     CLIENT.set("")
@@ -152,6 +152,6 @@ async def _isolated(responses: AsyncGenerator[Any, None]) -> AsyncGenerator[Any,
         raise error_from_failure(failure) from None
 
 
-async def _only_response(serve: Callable[[Any, Any], AsyncGenerator[Any, None]], request: Any, context: Any) -> Any:
+async def _only_response(serve: Callable[[Any, Any], AsyncGenerator[Any]], request: Any, context: Any) -> Any:
     async with aclosing(serve(request, context)) as responses:
         return await anext(responses)

@@ -6,7 +6,7 @@ token it carries itself. Its requests are filtered, and the number of open calls
 """
 
 from collections import Counter
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Generator
 from contextlib import ExitStack, aclosing, contextmanager
 from typing import Any, Final
 
@@ -92,7 +92,7 @@ class IncomingCalls:
         raise PermissionDenied(REVOKED)
 
     @contextmanager
-    def _counted(self, member: str) -> Iterator[None]:
+    def _counted(self, member: str) -> Generator[None]:
         name = member.removeprefix(LINK_PREFIX)
         if self._open[name] >= self._max_calls:
             raise Busy(

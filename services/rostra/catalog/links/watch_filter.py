@@ -51,7 +51,7 @@ class WatchFilter:
         self._index = 0
         """The highest log index of the provider that the client is known to have seen."""
 
-    async def responses(self, requests: AsyncIterator[pb.WatchRequest]) -> AsyncGenerator[pb.WatchResponse, None]:
+    async def responses(self, requests: AsyncIterator[pb.WatchRequest]) -> AsyncGenerator[pb.WatchResponse]:
         """Forwards the permitted requests. Yields the provider's responses, and those to refused requests."""
         async with StreamTasks() as tasks:
             receiver = tasks.start(self._receive(), "catalog: responses from a link")

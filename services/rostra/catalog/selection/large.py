@@ -112,7 +112,7 @@ class LargeReads:
         meta = self._reads.meta(0, consistency)
         return Contact(known_leader=meta.known_leader, last_contact_ms=meta.last_contact_ms)
 
-    async def _yield_pages(self, pages: deque[Page], time_slice: TimeSlice) -> AsyncGenerator[Page, None]:
+    async def _yield_pages(self, pages: deque[Page], time_slice: TimeSlice) -> AsyncGenerator[Page]:
         """Yields an empty page, then ``pages``. The time that the consumer spends on a page counts toward the time slice."""
         count = sum(map(len, pages))
         self._unsent += count
@@ -150,7 +150,7 @@ async def _highest_index(indexes: Iterator[int], time_slice: TimeSlice) -> int:
     return max([index async for index in in_slices(indexes, time_slice)]) or 1
 
 
-async def _key_pages(parts: Iterator[Sequence[KeyValue]], time_slice: TimeSlice) -> AsyncGenerator[Sequence[KeyValue], None]:
+async def _key_pages(parts: Iterator[Sequence[KeyValue]], time_slice: TimeSlice) -> AsyncGenerator[Sequence[KeyValue]]:
     """Yields the pages of keys. Skips empty ones, which would reveal how many keys are hidden."""
     for number, part in enumerate(parts):
         if number and time_slice.is_over():

@@ -4,7 +4,7 @@ import heapq
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain, islice
 from operator import attrgetter
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from rostra.common.model.catalog import Check, Node, ServiceInstance, ServiceSummary
 
@@ -17,17 +17,15 @@ RECORD_BYTES: Final = 256
 PAIR_BYTES: Final = 640
 """The maximum size of one metadata key and value."""
 
-R = TypeVar("R")
 
-
-def paginate(records: Iterable[R]) -> Iterator[list[R]]:
+def paginate[R](records: Iterable[R]) -> Iterator[list[R]]:
     """Yields the records in pages, consuming ``records`` lazily."""
     rest = iter(records)
     while page := list(islice(rest, PAGE_RECORDS)):
         yield page
 
 
-def in_order(pages: Iterable[list[R]], key: Callable[[R], Any]) -> Iterator[list[R]]:
+def in_order[R](pages: Iterable[list[R]], key: Callable[[R], Any]) -> Iterator[list[R]]:
     """Sorts pages that are nearly in order. Until the first result is ready, yields an empty page per step, so that the caller can pause.
 
     The tables are sorted by lowercase name, and views by the name as written. Usually, sorting each page is enough.
@@ -43,7 +41,7 @@ def in_order(pages: Iterable[list[R]], key: Callable[[R], Any]) -> Iterator[list
     yield from runs[0] if len(runs) == 1 else paginate(heapq.merge(*map(chain.from_iterable, runs), key=key))
 
 
-def split_if_large(page: list[R]) -> Iterator[list[R]]:
+def split_if_large[R](page: list[R]) -> Iterator[list[R]]:
     """Yields the page, split into parts if it may exceed ``PAGE_BYTES``. A single record can still be larger."""
     if len(page) > 1 and _SIZES[type(page[0])](page) > PAGE_BYTES:
         yield from split_if_large(page[: len(page) // 2])

@@ -5,7 +5,6 @@ The permissions come first; otherwise a filter could reveal the contents of hidd
 
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -17,8 +16,6 @@ from rostra.common.filters import Predicate
 from rostra.common.model.catalog import Check, Node, ServiceInstance, ServiceSummary
 from rostra.common.model.conditions import Conditions
 from rostra.common.model.wan_addresses import wan_instance, wan_node
-
-R = TypeVar("R")
 
 
 class Sieve:
@@ -72,12 +69,12 @@ class Sieve:
             page = [*filter(self._conditions.admits, page)]
         return [*map(wan_instance, page)] if self._wan_addresses else page
 
-    def _visible(self, page: list[R], sees: Callable[[Caller, R], bool]) -> list[R]:
+    def _visible[R](self, page: list[R], sees: Callable[[Caller, R], bool]) -> list[R]:
         if self._caller is None:
             return page
         visible = [*filter(partial(sees, self._caller), page)]
         self.hides |= len(visible) < len(page)
         return visible
 
-    def _matching(self, page: list[R]) -> list[R]:
+    def _matching[R](self, page: list[R]) -> list[R]:
         return page if self._match is None else [*filter(self._match, page)]

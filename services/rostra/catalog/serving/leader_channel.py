@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from grpc import aio
 
@@ -12,8 +12,6 @@ from rostra.common.model.identity import Identity
 from rostra.errors import NoLeader, NotConnected, NotLeader, NotReady, NotServed, RostraError, Timeout, Unavailable
 
 RETRY_INTERVAL_S: Final = 0.05
-
-T = TypeVar("T")
 
 
 class LeaderChannel:
@@ -41,7 +39,7 @@ class LeaderChannel:
             self._leader = (address, self._connect(address, self._datacenter))
         return self._leader[1]
 
-    async def run_on_leader(
+    async def run_on_leader[T](
         self, run_locally: Callable[[], Awaitable[T]], forward: Callable[[aio.Channel], Awaitable[T]], timeout_s: float | None = None
     ) -> T:
         """Calls ``run_locally`` if this server is the leader, otherwise ``forward`` with a channel to the leader.

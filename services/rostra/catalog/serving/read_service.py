@@ -7,7 +7,7 @@ yet.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from typing import Final
 
@@ -105,7 +105,7 @@ class FreshReads:
                 await self._driver.publications.changed((*topics, ACCESS_TOPIC))
 
     @asynccontextmanager
-    async def notify_on_change(self, event: asyncio.Event, *topics: Topic) -> AsyncIterator[None]:
+    async def notify_on_change(self, event: asyncio.Event, *topics: Topic) -> AsyncGenerator[None]:
         """Sets ``event`` whenever one of the topics, a permission or the leader changes during the block. For use by watches."""
 
         async def wake() -> None:

@@ -80,7 +80,7 @@ class Candidate:
         self._leaving, self._exit_error = True, error
         self._wake.set()
 
-    async def run(self) -> AsyncGenerator[CandidateStatus, None]:
+    async def run(self) -> AsyncGenerator[CandidateStatus]:
         """Yields the status whenever it changes. Raises ``Conflict`` if the session no longer exists."""
         last_sent: CandidateStatus | None = None
         async with StreamTasks() as tasks:

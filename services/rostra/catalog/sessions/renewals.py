@@ -5,7 +5,7 @@ call costs the leader more than the renewal itself.
 """
 
 import asyncio
-from typing import Final, TypeAlias
+from typing import Final
 
 from grpc import aio
 
@@ -20,7 +20,7 @@ BATCH_WINDOW_S: Final = 0.05
 RENEW_TIMEOUT_S: Final = 2.0
 """How long the leader may take to respond."""
 
-Renewals: TypeAlias = dict[str, asyncio.Future[None]]
+type Renewals = dict[str, asyncio.Future[None]]
 """The futures of pending renewals, by session ID."""
 
 

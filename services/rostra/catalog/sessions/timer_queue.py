@@ -6,12 +6,9 @@ Postponing only updates a dictionary. The outdated heap entry is corrected when 
 import heapq
 import math
 from collections.abc import Iterator
-from typing import Generic, TypeVar
-
-K = TypeVar("K", str, tuple[str, str])
 
 
-class TimerQueue(Generic[K]):
+class TimerQueue[K: (str, tuple[str, str])]:
     """One deadline for each key."""
 
     def __init__(self) -> None:

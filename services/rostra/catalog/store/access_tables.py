@@ -13,7 +13,7 @@ import hashlib
 from collections import Counter
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from sortedcontainers import SortedDict, SortedList
 
@@ -36,8 +36,6 @@ from rostra.common.model.admission import LINK_PREFIX, ClusterSecrets, node_acce
 from rostra.common.model.links import ClusterLink
 from rostra.common.model.topics import ACCESS_TOPIC
 
-R = TypeVar("R", bound=VersionedRecord)
-
 SINGLETON_KEY: Final = ""
 """The key of the record in a table that has at most one."""
 
@@ -47,7 +45,7 @@ def changed_key(record: VersionedRecord) -> str:
     return digest(record.secret_id).hex() if isinstance(record, Token) else getattr(record, "id", "")
 
 
-class AccessTable(Table[str, R]):
+class AccessTable[R: VersionedRecord](Table[str, R]):
     """A table of records by lowercase ID, with a second unique index on ``other_key`` (a name, or the digest of a secret)."""
 
     __slots__ = ("_by_other", "_journal", "_other_key", "write_indexes")

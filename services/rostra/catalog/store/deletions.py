@@ -7,7 +7,7 @@ remembered deletions and the floor must therefore stay exactly as those versions
 
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Iterable
-from typing import Final, TypeAlias
+from typing import Final
 
 from rostra.catalog.store.forgotten import NAME_TERMINATOR, Deletion, ForgottenDeletions
 from rostra.catalog.store.sorted_records import SortedRecords, end_of_prefix
@@ -15,7 +15,7 @@ from rostra.catalog.store.sorted_records import SortedRecords, end_of_prefix
 MAX_DELETIONS: Final = 16_384
 """The maximum number of remembered deletions."""
 
-DeletionTarget: TypeAlias = tuple[bool, bytes]
+type DeletionTarget = tuple[bool, bytes]
 """Whether a prefix was removed, and the prefix or key."""
 
 

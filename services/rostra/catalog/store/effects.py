@@ -11,7 +11,7 @@ for every write, so enum members are cached in module constants: looking one up 
 import enum
 from collections.abc import Iterable, Iterator, Sequence
 from sys import intern
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from msgspec import Struct
 
@@ -20,7 +20,7 @@ from rostra.catalog.store.tables import Key
 from rostra.common.model.authors import UNKNOWN, Author
 from rostra.common.model.catalog import Check, Node, Service
 
-Move: TypeAlias = tuple[str, str, int, int]
+type Move = tuple[str, str, int, int]
 """A state change of one instance: its service name, its ID, and its state before and after."""
 FIELDS_PER_MOVE: Final = 4
 

@@ -7,7 +7,7 @@ visit five objects for each ``SortedList``.
 from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence
 from itertools import islice
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from sortedcontainers import SortedList
 
@@ -17,10 +17,8 @@ MAX_TUPLE: Final = 64
 """The maximum size of a group that is stored as a tuple, which each change copies. A group that shrinks to half of this becomes a tuple
 again."""
 
-N = TypeVar("N")
 
-
-class KeyGroups(Generic[N]):
+class KeyGroups[N]:
     """Groups by name. No group is empty."""
 
     __slots__ = ("_groups", "_long")

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator
 from heapq import merge
 from itertools import chain, repeat
 from operator import attrgetter
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -49,7 +49,7 @@ BULK_REMOVAL_THRESHOLD: Final = 1000
 """If more keys are deleted together, their records are kept as one table, without a change for each. Creating a change for each of 100,000
 keys would take 0.2 s."""
 
-Tree: TypeAlias = tuple[bytes, SortedRecords[KeyValue]]
+type Tree = tuple[bytes, SortedRecords[KeyValue]]
 """A prefix, and keys that start with it."""
 
 

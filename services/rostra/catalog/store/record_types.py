@@ -6,7 +6,7 @@ checks.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from msgspec import Struct
 
@@ -24,12 +24,8 @@ from rostra.common.model.links import ClusterLink
 from rostra.common.model.queries import PreparedQuery
 from rostra.common.model.sessions import Session
 
-A = TypeVar("A", Policy, Role, Token, AuthMethod, BindingRule)
-K = TypeVar("K")
-R = TypeVar("R", bound=VersionedRecord)
 
-
-class RecordType(Struct, Generic[K, R], frozen=True):
+class RecordType[K, R: VersionedRecord](Struct, frozen=True):
     """One type of record. Names and IDs in keys are in lower case, as in the store."""
 
     frame: str
@@ -45,7 +41,9 @@ class RecordType(Struct, Generic[K, R], frozen=True):
     """Returns the frame name and key of the record that must be loaded before this one, if any."""
 
 
-def _access_type(frame: str, kind: type[A], table: Callable[[AccessTables], AccessTable[A]]) -> RecordType[str, A]:
+def _access_type[A: (Policy, Role, Token, AuthMethod, BindingRule)](
+    frame: str, kind: type[A], table: Callable[[AccessTables], AccessTable[A]]
+) -> RecordType[str, A]:
     """Returns the row for a type of ACL record. These have no dependencies, because a reference to a policy or role may dangle."""
     return RecordType(
         frame=frame,

@@ -3,7 +3,6 @@
 from collections import Counter
 from collections.abc import Iterator
 from functools import partial
-from typing import TypeAlias
 
 from rostra.catalog.store.tables import Table
 from rostra.catalog.store.undo import Journal
@@ -11,7 +10,7 @@ from rostra.common.model.sessions import Session, has_ttl
 from rostra.common.model.topics import SESSIONS_TOPIC, Topic, TopicKind
 from rostra.common.model.virtual_nodes import has_virtual_name
 
-Binding: TypeAlias = tuple[str, str]
+type Binding = tuple[str, str]
 """Something that a session depends on: a lowercase node name and a lowercase check ID. An empty check ID means the node itself."""
 
 

@@ -11,7 +11,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from itertools import repeat
 from operator import attrgetter, lt
-from typing import Any, Final, Generic, Protocol, TypeVar, cast
+from typing import Any, Final, Protocol, cast
 
 from msgspec import Struct, defstruct
 from msgspec.structs import astuple
@@ -30,8 +30,6 @@ class Indexed(Protocol):
     @property
     def modify_index(self) -> int: ...
 
-
-R = TypeVar("R", bound=Indexed)
 
 _FIELDS: Final = tuple(f"record_{position}" for position in range(MAX_CHUNK))
 _Packed: Final = defstruct("_Packed", [(name, Any, None) for name in _FIELDS], frozen=True, gc=False)
@@ -66,7 +64,7 @@ def end_of_prefix(prefix: bytes) -> bytes | None:
     return stripped[:-1] + bytes([stripped[-1] + 1]) if stripped else None
 
 
-class SortedRecords(Generic[R]):
+class SortedRecords[R: Indexed]:
     """Records by key. A range includes ``first`` and excludes ``last``; a ``last`` of None means the end of the table."""
 
     __slots__ = ("_chunks", "_length")
@@ -155,7 +153,7 @@ class SortedRecords(Generic[R]):
         last = self._records(-1) if self._chunks else ()
         joined = (*last, *records)
         keys = [record.key for record in joined]
-        if not all(map(lt, keys, keys[1:])):
+        if not all(map(lt, keys, keys[1:], strict=False)):
             for record in records:
                 self.set(record.key, record)
             return
@@ -255,6 +253,6 @@ class SortedRecords(Generic[R]):
             chunks[position] = _chunk(records, chunks[position].newest if is_newest_unchanged else 0)
 
 
-def _chunk(records: tuple[R, ...], newest: int = 0) -> _Chunk:
+def _chunk[R: Indexed](records: tuple[R, ...], newest: int = 0) -> _Chunk:
     """Builds a chunk. ``newest`` is the highest modify index, or 0 if it must be calculated."""
     return _Chunk(records[0].key, newest or max(map(_modify_index, records)), len(records), _Packed(*records))

@@ -7,7 +7,7 @@ properties. To *touch* an entry is to record in the ``Journal`` that it changed;
 is a folded node name with a folded service or check ID.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
 from itertools import islice
@@ -224,12 +224,12 @@ class Store:
         names = list(self.name_uses)
         uses = list(map(self.name_uses.__getitem__, names))
         tags, counts = list(map(tuple, map(attrgetter("tags"), uses))), list(map(attrgetter("instances"), uses))
-        return map(ServiceSummary, names, map(tuple, map(sorted, tags)), counts)
+        return map(ServiceSummary, names, map(tuple, map(sorted, tags)), counts, strict=True)
 
     # --- changing ---
 
     @contextmanager
-    def loading(self) -> Iterator[None]:
+    def loading(self) -> Generator[None]:
         """Commits the changes of the ``with`` block without recording most of their topics and effects. Only for a store without
         watchers."""
         self._is_loading = True

@@ -7,7 +7,7 @@ small steps while further log entries are applied.
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
-from typing import Any, Generic, Protocol, TypeAlias, TypeVar
+from typing import Any, Protocol
 
 from sortedcontainers import SortedList
 
@@ -19,11 +19,7 @@ class VersionedRecord(Protocol):
     def modify_index(self) -> int: ...
 
 
-K = TypeVar("K")
-R = TypeVar("R", bound=VersionedRecord)
-
-
-class Table(Generic[K, R]):
+class Table[K, R: VersionedRecord]:
     """Records by key. Only ``set`` changes the table."""
 
     __slots__ = ("_order", "_records")
@@ -101,7 +97,7 @@ class Table(Generic[K, R]):
         return FrozenTable(self._records.copy(), self.keys())
 
 
-class FrozenTable(Generic[K, R]):
+class FrozenTable[K, R: VersionedRecord]:
     """A read-only copy of a ``Table``."""
 
     __slots__ = ("_order", "_records")
@@ -122,5 +118,5 @@ class FrozenTable(Generic[K, R]):
         return map(self._records.__getitem__, self._order[bisect_left(self._order, first) : bisect_left(self._order, last)])
 
 
-Key: TypeAlias = tuple[str, str]
+type Key = tuple[str, str]
 """The table key of a service or check: the node name and the service or check ID, both in lower case."""

@@ -7,7 +7,7 @@ yields None for a step that produces no entry.
 import heapq
 from collections.abc import Iterable, Iterator
 from operator import attrgetter
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -18,7 +18,7 @@ from rostra.catalog.store.topic_types import ANY, address_entries, check_entry, 
 from rostra.common.model.catalog import HealthStatus, ServiceInstance, ServiceSummary
 from rostra.common.model.topics import Entry, Topic, TopicKind, node_key
 
-Steps: TypeAlias = Iterator[Entry | None]
+type Steps = Iterator[Entry | None]
 
 ENTRY_BATCH_SIZE: Final = 1000
 """The maximum number of entries that are built or sorted in one step. They take about 5 ms."""

@@ -1,11 +1,10 @@
 """The undo log of the command that is being applied. It also collects the topics that the command touches."""
 
 from collections.abc import Callable, Mapping
-from typing import TypeAlias
 
 from rostra.common.model.topics import Topic
 
-Touched: TypeAlias = Mapping[Topic, Mapping[str, None]]
+type Touched = Mapping[Topic, Mapping[str, None]]
 """Topics with the keys of the entries that were added, changed or removed."""
 
 

@@ -1,7 +1,7 @@
 """Decides which records and topic entries a caller may see, according to the permissions of its ACL token. Pure."""
 
 from collections.abc import Callable, Hashable, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from rostra.catalog.store.store import Store, fold
 from rostra.common.access.caller import Caller, unrestricted
@@ -142,7 +142,7 @@ def _shows_nothing(caller: Caller, store: Store, name: str, entry: Entry) -> boo
     return False
 
 
-_Shows: TypeAlias = Callable[[Caller, Store, str, Entry], bool]
+type _Shows = Callable[[Caller, Store, str, Entry], bool]
 _VISIBLE: Final[Mapping[TopicKind, tuple[tuple[Resource, ...], _Shows]]] = {
     TopicKind.NODES: (CATALOG, _shows_node),
     TopicKind.SERVICES: (CATALOG, _shows_summary),

@@ -7,7 +7,7 @@ response to a read without a subscription, and ``like`` names a subscription who
 """
 
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from rostra.catalog.authorization.token_watches import SendTokens
 from rostra.catalog.streams.one_shot_reads import SendPacked
@@ -31,7 +31,6 @@ MAX_UNFRAGMENTED_BYTES: Final = 2 * 1024 * 1024
 """The maximum size of the entries in one message; gRPC limits a message to 4 MiB. Deltas are always smaller (``topics.publisher``)."""
 FRAGMENT_BYTES: Final = 512 * 1024
 
-M = TypeVar("M", catalog_stream_pb2.Write, catalog_stream_pb2.Subscribe)
 
 _CONSISTENCIES: Final = {0: Consistency.DEFAULT, **{each.value: each for each in Consistency}}
 
@@ -73,7 +72,7 @@ def in_batches(messages: Iterable[catalog_stream_pb2.WatchResponse]) -> Iterator
             yield message
 
 
-def detached_copy(message: M) -> M:
+def detached_copy[M: (catalog_stream_pb2.Write, catalog_stream_pb2.Subscribe)](message: M) -> M:
     """Returns a copy of a message from a batch. A reference to the original would keep the whole batch in memory."""
     copy = type(message)()
     copy.CopyFrom(message)

@@ -576,7 +576,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             self._was_fresh = True
             self.report_to_all()
 
-    def _forward_to_datacenter(self, method: RemoteMethod, opening: Any, requests: Any) -> AsyncGenerator[Any, None]:
+    def _forward_to_datacenter(self, method: RemoteMethod, opening: Any, requests: Any) -> AsyncGenerator[Any]:
         return self._datacenters.forward_stream(method, opening.hello.datacenter, opening, requests)
 
     def _hello(self, cluster_id: str = "") -> common_pb2.Hello:

@@ -21,7 +21,6 @@ Pure: the sender calls ``turn()`` until it returns nothing, and again after each
 
 from collections import OrderedDict
 from collections.abc import Callable
-from typing import TypeAlias
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -107,7 +106,7 @@ class SendContact(Struct, frozen=True):
     contact: Contact
 
 
-Send: TypeAlias = SendDelta | SendPart | SendResumed | SendEnded | SendReached | SendContact | KeptNotice
+type Send = SendDelta | SendPart | SendResumed | SendEnded | SendReached | SendContact | KeptNotice
 
 
 class _SnapshotQueue:

@@ -21,7 +21,7 @@ from rostra.common.rpc.request_lists import is_long_write
 from rostra.errors import RostraError
 from rostra.v1.catalog_stream_pb2 import Write
 
-Release = Callable[[Write, StreamWrite, RostraError | None], None]
+type Release = Callable[[Write, StreamWrite, RostraError | None], None]
 """Starts a write, or refuses it with the error."""
 
 

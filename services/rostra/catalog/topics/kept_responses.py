@@ -6,7 +6,7 @@ the topic next changes, it sends one ``KeptNotice`` on the agent's Watch stream 
 
 from collections import OrderedDict
 from collections.abc import Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 from rostra.common.model.topics import Topic
 from rostra.common.role_clients.messages import ALL_MARKS, KeptNotice
@@ -28,7 +28,7 @@ class ClientCache:
         """The topic of each response by its mark, the oldest first."""
 
 
-_Response: TypeAlias = tuple[ClientCache, int]
+type _Response = tuple[ClientCache, int]
 
 
 class KeptResponses:

@@ -10,7 +10,7 @@ change leaves the cached selections of the other blocks valid.
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from google.protobuf.message import Message
 from msgspec import Struct
@@ -29,8 +29,8 @@ SELECTION_BYTES: Final = 500
 SELECTED_BYTES: Final = 16
 """Memory for each record of a cached selection."""
 
-ListKey: TypeAlias = tuple[str, ...]
-Select: TypeAlias = Callable[[list[Any]], list[Any]]
+type ListKey = tuple[str, ...]
+type Select = Callable[[list[Any]], list[Any]]
 """Returns the records that a request selects: the same objects, in the same order."""
 
 

@@ -13,7 +13,7 @@ import asyncio
 import math
 from collections.abc import Callable, Collection, Iterable, Sequence
 from operator import attrgetter
-from typing import Final, TypeAlias, overload
+from typing import Final, overload
 
 from msgspec import Struct
 
@@ -30,7 +30,7 @@ from rostra.common.access.caller import Caller
 from rostra.common.loop.time_slices import TimeSlice
 from rostra.common.model.topics import ACCESS_TOPIC, SHARED_INDEX, SOME_SESSIONS, Entry, Topic
 
-AccessListener: TypeAlias = Callable[[int, Collection[str] | None], None]
+type AccessListener = Callable[[int, Collection[str] | None], None]
 """Called with the log index of a change of access control and the changed keys of ``ACCESS_TOPIC``, or None if anything may have
 changed."""
 

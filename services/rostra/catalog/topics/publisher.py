@@ -16,7 +16,7 @@ from bisect import bisect_right
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from operator import attrgetter
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -44,7 +44,7 @@ TOPIC_BYTES: Final = 1024
 
 _index: Final = attrgetter("index")
 
-Encode = Callable[[Entry], bytes]
+type Encode = Callable[[Entry], bytes]
 
 
 class EncodedDelta(Struct, frozen=True):
@@ -335,7 +335,7 @@ class Audience(_Observable):
         del self._stop_listening  # breaks a reference cycle, so that the origin does not wait for the garbage collector
 
 
-Feed: TypeAlias = Publisher | Audience
+type Feed = Publisher | Audience
 """What a watcher pulls from."""
 
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from statistics import median_low
-from typing import Final, TypeVar
+from typing import Final
 
 from rostra.catalog.store.store import Store
 from rostra.catalog.store.topic_types import check_entry, instance_entry, normalized
@@ -15,8 +15,6 @@ from rostra.views.limits import REFUSED_S
 
 SAMPLE_SIZE: Final = 32
 """The number of entries from which the size of a topic is extrapolated."""
-
-T = TypeVar("T")
 
 
 def check_view_fits(store: Store, topic: Topic, caller: Caller | None, max_bytes: int) -> None:
@@ -55,5 +53,5 @@ def _sample(store: Store, topic: Topic) -> list[Entry]:
             return []
 
 
-def _evenly_spaced(items: Sequence[T]) -> Sequence[T]:
+def _evenly_spaced[T](items: Sequence[T]) -> Sequence[T]:
     return items[:: len(items) // SAMPLE_SIZE or 1]

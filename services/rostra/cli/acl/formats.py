@@ -5,7 +5,7 @@ from base64 import b64decode
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-Object = Mapping[str, Any]
+type Object = Mapping[str, Any]
 """An object as the API returns it."""
 
 INDENT = "   "

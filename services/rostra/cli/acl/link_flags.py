@@ -9,7 +9,7 @@ from rostra.cli.flags import Namespace, Parser
 from rostra.cli.http_api import Api
 from rostra.errors import BadRequest
 
-Links = dict[str, list[Object]]
+type Links = dict[str, list[Object]]
 """The links that the flags specify, by the name of the API field. Fields without links are absent."""
 
 FLAGS = {

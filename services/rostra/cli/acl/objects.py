@@ -17,7 +17,7 @@ SHOWN_LENGTH = 8
 ANONYMOUS = "00000000-0000-0000-0000-000000000002"
 """The accessor ID of the token that applies to requests without a token. The commands also accept the word ``anonymous``."""
 
-Object = dict[str, Any]
+type Object = dict[str, Any]
 
 
 class Kind(NamedTuple):

@@ -9,7 +9,7 @@ from rostra.cli.output import print_error, print_json, print_line, print_table, 
 
 SHORT_ID_LENGTH = 8
 
-Node = Mapping[str, Any]
+type Node = Mapping[str, Any]
 TAGS_GAP = 6
 """Spaces between the longest name and the tags. Consul also trims the spaces at the very end of the list."""
 

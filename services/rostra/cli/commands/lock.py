@@ -48,10 +48,10 @@ class Event(Enum):
     """A signal requests termination."""
 
 
-Events = SimpleQueue[Event | RostraError | int]
+type Events = SimpleQueue[Event | RostraError | int]
 """The queue to the main thread. Besides events, it carries errors of the lock thread, and the numbers of signals to forward to the
 child."""
-VerboseLog = Callable[[str], None]
+type VerboseLog = Callable[[str], None]
 
 
 def run(arguments: Sequence[str]) -> int:

@@ -8,7 +8,7 @@ from rostra.cli.http_api import Api
 from rostra.cli.output import print_line, print_table
 from rostra.errors import BadRequest
 
-Usage = Mapping[str, Mapping[str, Any]]
+type Usage = Mapping[str, Mapping[str, Any]]
 """The counts of each datacenter."""
 
 

@@ -16,7 +16,7 @@ from rostra.errors import BadRequest, NotFound
 PATH: Final = path_of("query")
 ID_PATTERN: Final = r"(?i)[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}"
 
-Query = dict[str, Any]
+type Query = dict[str, Any]
 
 
 def run_list(arguments: Sequence[str]) -> None:

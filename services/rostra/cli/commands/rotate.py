@@ -15,7 +15,7 @@ from rostra.cli.http_api import Api, Refused
 from rostra.cli.output import print_error, print_json, print_line
 from rostra.errors import Unavailable
 
-Secret = Literal["gossip-key", "authority"]
+type Secret = Literal["gossip-key", "authority"]
 
 PATH: Final = "/v1/operator/secrets"
 POLL_INTERVAL_S: Final = 0.25

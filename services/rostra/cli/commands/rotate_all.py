@@ -19,7 +19,7 @@ from dataclasses import asdict
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from rostra.cli import exits
 from rostra.cli.acl.objects import ANONYMOUS
@@ -31,8 +31,6 @@ from rostra.cli.http_api import NOT_FOUND, OK, Api, Refused, path_of
 from rostra.cli.operations.rotation import NODES, Holder, Inventory, Progress, Step, key_of, plan, steps, unwanted
 from rostra.cli.output import can_prompt, confirm, print_error, print_line, print_table
 from rostra.errors import BadRequest, Conflict, RostraError
-
-T = TypeVar("T")
 
 STATE_FILE: Final = "rotation.json"
 RETRY_TIMEOUT_S: Final = 20.0
@@ -263,7 +261,7 @@ def _remove(api: Api, holder: Holder) -> None:
     api.put(path_of("acl", "token", name), doing, body={**plain, "TemplatedPolicies": templates})
 
 
-def _with_retries(request: Callable[[], T]) -> T:
+def _with_retries[T](request: Callable[[], T]) -> T:
     """Retries a request while the servers elect a leader. A new leader also refuses a removal until it has heard from the other voters."""
     until = time.monotonic() + RETRY_TIMEOUT_S
     while True:

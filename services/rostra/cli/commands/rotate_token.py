@@ -15,7 +15,7 @@ import os
 import re
 import shlex
 import uuid
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -141,7 +141,7 @@ def token_of(api: Api) -> Object | None:
 
 
 @contextlib.contextmanager
-def token_file_lock(path: Path) -> Iterator[None]:
+def token_file_lock(path: Path) -> Generator[None]:
     """Prevents concurrent changes of a token file. It locks a separate file, because the token file itself is replaced."""
     try:
         descriptor = lock_file(path.with_name(f".{path.name}.lock"))

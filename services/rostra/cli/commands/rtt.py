@@ -9,7 +9,7 @@ from rostra.cli.http_api import Api
 from rostra.cli.output import print_line
 from rostra.errors import BadRequest, NotFound
 
-Coordinate = Mapping[str, Any]
+type Coordinate = Mapping[str, Any]
 """A network coordinate, as the API returns it."""
 
 

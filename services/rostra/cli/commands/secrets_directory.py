@@ -8,7 +8,7 @@ the accessor ID of the old token (``TO_DELETE``).
 import contextlib
 import json
 import uuid
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Generator, Sequence
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
 from typing import Any, Final
@@ -75,7 +75,7 @@ class SecretsDirectory:
             )
 
     @contextlib.contextmanager
-    def locked(self) -> Iterator[None]:
+    def locked(self) -> Generator[None]:
         make_directory(self.path)
         with token_file_lock(self._tokens.path.resolve()):
             yield

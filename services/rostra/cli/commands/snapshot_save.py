@@ -3,7 +3,7 @@
 import os
 import sys
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import contextmanager
 from typing import IO
 
@@ -103,7 +103,7 @@ def _extended_path(api: Api, options: Namespace) -> str:
 
 
 @contextmanager
-def _open_output(path: str, *, is_output: bool) -> Iterator[IO[bytes]]:
+def _open_output(path: str, *, is_output: bool) -> Generator[IO[bytes]]:
     """Yields the output file. A regular file is replaced atomically; a pipe or device is written to directly."""
     try:
         if is_output:

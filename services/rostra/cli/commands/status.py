@@ -57,8 +57,8 @@ READ_ALL_NODES: Final = "node:read on all nodes"
 """The permission that includes every other ``node:read``."""
 UNKNOWN_PATH: Final = (404, 501)
 
-Status = Mapping[str, Any]
-Rows = Sequence[Sequence[str]]
+type Status = Mapping[str, Any]
+type Rows = Sequence[Sequence[str]]
 
 
 def run(arguments: Sequence[str]) -> int:

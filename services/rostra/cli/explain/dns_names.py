@@ -1,7 +1,7 @@
 """Tests DNS for ``rostra explain``: has the agent parse a DNS name, and resolve it with its own DNS server."""
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from rostra.cli import exits
 from rostra.cli.console_data import Row
@@ -13,7 +13,7 @@ FAILING: Final = "failing"
 TAG: Final = "tag"
 """Two reasons why an instance is in no DNS answer: the real query fails, or the instance lacks the requested tag."""
 
-Lookup: TypeAlias = Mapping[str, Any]
+type Lookup = Mapping[str, Any]
 """A response of ``/v1/console/dns``."""
 
 

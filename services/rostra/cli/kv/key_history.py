@@ -23,7 +23,7 @@ from rostra.client.values import Difference, Entry
 from rostra.errors import BadRequest, NotFound, RostraError
 
 
-def run_dialogue(api: Api, dialogue: history.Dialogue[history.Result]) -> history.Result:
+def run_dialogue[Result](api: Api, dialogue: history.Dialogue[Result]) -> Result:
     """Sends the requests of the dialogue, and returns its result."""
     response, hides = None, False
     while True:
@@ -32,7 +32,7 @@ def run_dialogue(api: Api, dialogue: history.Dialogue[history.Result]) -> histor
         except StopIteration as end:
             if hides:
                 print_error("Keys that the token may not read are left out.")
-            return cast(history.Result, end.value)
+            return cast(Result, end.value)
         except (ClientError, json.JSONDecodeError) as error:
             raise RostraError(f"Error! {error}") from None
         response = api.request(method, path, "Error! The request failed", query, body or None, accepted=history.ACCEPTED)

@@ -30,7 +30,7 @@ ANY_NAME: Final = "~"
 MAX_EXAMPLES: Final = 3
 _RESOURCES: Final = frozenset({*NAMED, Resource.ACL, Resource.KEYRING, Resource.OPERATOR})
 
-Subject = tuple[str, str]
+type Subject = tuple[str, str]
 """A resource and a name."""
 
 

@@ -16,10 +16,10 @@ from typing import Any, Final
 
 from rostra.errors import BadRequest, Conflict
 
-Holder = Mapping[str, Any]
+type Holder = Mapping[str, Any]
 """An entry of ``Holders``. ``Index`` is the log index at which a node was admitted or an auth method was changed, and otherwise 0. ``Edge``
 marks a holder without gossip: a replica (a stateless DNS or gateway process) or, with ``Link``, another cluster that reads this one."""
-Inventory = Mapping[str, Any]
+type Inventory = Mapping[str, Any]
 
 NODES: Final = ("server", "client")
 MAX_ROUNDS: Final = 5
@@ -110,7 +110,7 @@ def unwanted(progress: Progress, inventory: Inventory) -> list[Holder]:
     return sorted(found, key=lambda each: (_REMOVAL_ORDER.index(each["Kind"]), each["Alive"]))
 
 
-def steps(progress: Progress, inventory: Inventory) -> Generator[Step, Inventory, None]:
+def steps(progress: Progress, inventory: Inventory) -> Generator[Step, Inventory]:
     """Yields the steps. For each, the caller saves ``progress``, performs the step, and sends back the new list of holders."""
     rounds = 0
     while not progress.is_done:

@@ -26,7 +26,7 @@ def add_key_flag(parser: Parser) -> None:
 
 
 @contextmanager
-def snapshot_file(path: str, doing: str, key_file: str = "") -> Iterator[Source]:
+def snapshot_file(path: str, doing: str, key_file: str = "") -> Generator[Source]:
     """Opens a backup as ``open_backup`` does, or standard input for ``-``. Shows a progress bar labelled ``doing``."""
     keys = BackupKeys(key_file)
     with nullcontext(_standard_input(path)) if path in STANDARD_INPUT else open_stored(path, keys) as stored:

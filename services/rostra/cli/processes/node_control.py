@@ -10,7 +10,7 @@ import asyncio
 import json
 import os
 import socket
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Generator
 from contextlib import contextmanager, suppress
 from typing import Final
 
@@ -31,7 +31,7 @@ def command(port: int, verb: str, name: str) -> str:
 
 
 @contextmanager
-def listen(port: int) -> Iterator[socket.socket]:
+def listen(port: int) -> Generator[socket.socket]:
     """Opens the socket of the cluster with this HTTP port. Raises ``BadRequest`` if that cluster runs already."""
     address = _address(port)
     is_file = os.path.isabs(address)

@@ -14,10 +14,10 @@ import logging
 import sys
 from collections.abc import Awaitable, Callable, MutableMapping
 from dataclasses import replace
-from typing import Any, TypeAlias
+from typing import Any
 
 from rostra.client import Service
-from rostra.client.serving.disguise import App, transparent_wrapper
+from rostra.client.serving.disguise import transparent_wrapper
 from rostra.client.serving.holding import SigtermDelay
 from rostra.client.serving.listening import is_gunicorn, process_sockets, uvicorn_server, uvicorn_sockets
 from rostra.client.serving.presence import Presence
@@ -25,13 +25,15 @@ from rostra.client.serving.registration import TTL_S, WAIT_S, AnyClient, Registr
 
 log = logging.getLogger("rostra.client.serving")
 
-Message: TypeAlias = MutableMapping[str, Any]
-Receive: TypeAlias = Callable[[], Awaitable[Message]]
-Send: TypeAlias = Callable[[Message], Awaitable[None]]
-Application: TypeAlias = Callable[[Message, Receive, Send], Awaitable[None]]
+type Message = MutableMapping[str, Any]
+type Receive = Callable[[], Awaitable[Message]]
+type Send = Callable[[Message], Awaitable[None]]
+type Application = Callable[[Message, Receive, Send], Awaitable[None]]
 
 
-def registered(app: App, service: str | Service, *, wait: float = WAIT_S, ttl: float = TTL_S, client: AnyClient | None = None) -> App:
+def registered[App: Callable[..., Awaitable[None]]](
+    app: App, service: str | Service, *, wait: float = WAIT_S, ttl: float = TTL_S, client: AnyClient | None = None
+) -> App:
     """Returns the same application, with its class and attributes. Each of its processes is registered as an instance of ``service`` while
     it serves. A test client registers nothing. ``wait`` is how long a process keeps serving after it has deregistered, and ``ttl`` how long
     it stays discoverable without a heartbeat. ``client`` selects the agent; by default its address comes from the environment."""

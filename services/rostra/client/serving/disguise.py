@@ -3,12 +3,10 @@
 import inspect
 from collections.abc import Awaitable, Callable
 from functools import wraps
-from typing import Any, TypeVar, cast
-
-App = TypeVar("App", bound=Callable[..., Awaitable[None]])
+from typing import Any, cast
 
 
-def transparent_wrapper(wrapper: Callable[..., Awaitable[None]], app: App) -> App:
+def transparent_wrapper[App: Callable[..., Awaitable[None]]](wrapper: Callable[..., Awaitable[None]], app: App) -> App:
     """Returns an object that calls ``wrapper``. Its attributes are those of ``app``, and so is the class that ``isinstance`` sees."""
 
     async def function(scope: Any, receive: Any, send: Any) -> None:

@@ -8,9 +8,9 @@ import socket
 import sys
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from typing import Any, TypeAlias
+from typing import Any
 
-GetListeningSockets: TypeAlias = Callable[[], Iterable[Any]]
+type GetListeningSockets = Callable[[], Iterable[Any]]
 """A function that returns the listening sockets. It returns none until the server accepts connections."""
 
 

@@ -5,7 +5,7 @@ import secrets
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 from ipaddress import IPv6Address, ip_address
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 from rostra.client import Check, Client, Service
 from rostra.client.errors import BadSetting
@@ -26,8 +26,8 @@ DEREGISTER_AFTER_S: Final = 60.0
 """How long the heartbeat check is critical before the agent removes the instance. Agents accept no lower value."""
 PORT_MAX: Final = 65535
 
-AnyClient: TypeAlias = "Client | sync.Client"
-SocketAddress: TypeAlias = tuple[str, int]
+type AnyClient = Client | sync.Client
+type SocketAddress = tuple[str, int]
 """The address and the port of a listening socket."""
 
 

@@ -1,12 +1,9 @@
 """Turns exact and prefix rules into ranges of names, so that one binary search finds the rule that decides about a name."""
 
 from collections.abc import Mapping
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def divide(rules: Mapping[tuple[str, bool], T], default: T) -> tuple[tuple[str, ...], tuple[T, ...]]:
+def divide[T](rules: Mapping[tuple[str, bool], T], default: T) -> tuple[tuple[str, ...], tuple[T, ...]]:
     """Divides the lexicographic order of all names into ranges with the same value. Returns the first name of each range, and the values.
 
     ``rules`` maps a name and ``is_prefix`` to a value. An exact rule beats all prefixes, and a longer prefix beats a shorter one.

@@ -3,7 +3,7 @@ word that needs no shell quoting. No I/O."""
 
 import zlib
 from base64 import urlsafe_b64decode, urlsafe_b64encode
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 
 import msgspec
 
@@ -12,8 +12,6 @@ from rostra.errors import BadRequest
 
 PREFIX: Final = "rostra1_"
 LINK_TEXT_PREFIX: Final = "rostralink1_"
-
-T = TypeVar("T")
 
 
 class Invite(msgspec.Struct, frozen=True, array_like=True):
@@ -88,7 +86,7 @@ def _encode(invite: Invite | LinkInvite) -> str:
     return urlsafe_b64encode(data + _checksum(data)).decode().rstrip("=")
 
 
-def _decode(text: str, kind: type[T], *, field: str) -> T:
+def _decode[T](text: str, kind: type[T], *, field: str) -> T:
     try:
         data = urlsafe_b64decode(f"{text}==")
         if _checksum(data[:-4]) == data[-4:]:

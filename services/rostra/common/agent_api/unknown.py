@@ -1,7 +1,7 @@
 """Logs the deregistration of an unknown ID. HTTP returns 200 for it, so a client that has called the wrong agent sees no error."""
 
 import logging
-from collections.abc import Iterator
+from collections.abc import Generator
 from contextlib import contextmanager
 from typing import Final, Literal
 
@@ -14,7 +14,7 @@ MAX_LOGGED_LENGTH: Final = 256
 
 
 @contextmanager
-def warning_if_unknown(kind: Literal["service", "check"], identifier: str) -> Iterator[None]:
+def warning_if_unknown(kind: Literal["service", "check"], identifier: str) -> Generator[None]:
     """Logs a warning if the enclosed deregistration raises ``NotFound``, and passes the error on."""
     try:
         yield

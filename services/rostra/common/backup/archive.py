@@ -13,7 +13,7 @@ import tarfile
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -52,8 +52,6 @@ HEAD_BYTES: Final = 128
 _BLOCK: Final = tarfile.BLOCKSIZE
 _GZIP: Final = 16 + zlib.MAX_WBITS
 _LEVEL: Final = 6
-
-T = TypeVar("T", bound=msgspec.Struct)
 
 
 class BadSnapshot(BadRequest):
@@ -403,7 +401,7 @@ class _FormatAndVersion(msgspec.Struct, rename="pascal", frozen=True):
     version: Any = 0
 
 
-def _decoded(data: bytes, kind: type[T], name: str) -> T:
+def _decoded[T: msgspec.Struct](data: bytes, kind: type[T], name: str) -> T:
     try:
         return msgspec.json.decode(data, type=kind)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:

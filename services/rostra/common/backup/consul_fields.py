@@ -15,7 +15,7 @@ import struct
 from collections.abc import Callable, Mapping
 from functools import cache, lru_cache
 from types import NoneType, UnionType
-from typing import Any, Final, NamedTuple, TypeVar, get_args, get_origin
+from typing import Any, Final, NamedTuple, get_args, get_origin
 
 import msgpack
 import msgspec
@@ -40,8 +40,6 @@ from rostra.common.model.proxies import MAX_DEPTH, documented_fields, proxy_text
 from rostra.common.model.queries import PreparedQuery, QueryFailover, QueryTemplate, ServiceQuery
 from rostra.common.model.sessions import Session
 from rostra.errors import BadRequest
-
-S = TypeVar("S", bound=msgspec.Struct)
 
 EXTRA_PREFIX: Final = "Rostra"
 """The name prefix of a field that only rostra stores."""
@@ -84,7 +82,7 @@ def to_consul(record: msgspec.Struct) -> dict[str, Any]:
     return fields
 
 
-def from_consul(kind: type[S], fields: Any) -> S:
+def from_consul[S: msgspec.Struct](kind: type[S], fields: Any) -> S:
     """Builds a record from a msgpack map. Unknown fields are skipped, and missing ones get their default. Raises ``InvalidField``."""
     if type(fields) is not dict:
         raise TypeError(dict)

@@ -85,7 +85,7 @@ def from_batch(batch: command_pb2.KeyBatch) -> list[KeyValue]:
     columns = [getattr(batch, name)[:] for name in _BATCH_FIELDS]
     if len(set(map(len, columns))) != 1:
         raise Conflict("the catalog's snapshot has a batch of keys whose lists differ in length")
-    return list(map(KeyValue, *columns))
+    return list(map(KeyValue, *columns, strict=True))
 
 
 def encode_keys(keys: Iterable[KeyValue]) -> Iterator[bytes]:

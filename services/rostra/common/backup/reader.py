@@ -155,7 +155,7 @@ class SnapshotReader:
 
     def _valid_keys(self, run: KeyRun) -> Iterable[Record | KeyRun | None]:
         self._count(len(run.keys))
-        return [run] if self._accept_keys(run) else map(self._if_valid, run.keys, run.sizes)
+        return [run] if self._accept_keys(run) else map(self._if_valid, run.keys, run.sizes, strict=True)
 
     def _accept_keys(self, run: KeyRun) -> bool:
         """Adds the keys to the summary and returns True if all of them are valid."""

@@ -2,7 +2,7 @@
 I/O."""
 
 from collections.abc import Callable, Mapping
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from msgspec import Struct, field
 
@@ -34,7 +34,7 @@ class DeletedKey(Struct, frozen=True):
     key: bytes
 
 
-Record: TypeAlias = (
+type Record = (
     Node | ServiceOnNode | Check | CoordinateUpdate | Session | KeyValue | DeletedKey | AccessRecord | Bootstrap | PreparedQuery
     | HistoryPrefix | PastChange | ClusterLink | AutopilotConfiguration
 )  # fmt: skip

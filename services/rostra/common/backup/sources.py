@@ -14,7 +14,7 @@ import stat
 import threading
 import time
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing, contextmanager
 from functools import partial
 from importlib.util import find_spec
@@ -58,7 +58,7 @@ class StoredBackup(NamedTuple):
 
 
 @contextmanager
-def open_backup(source: str, key_file: str = "") -> Iterator[tuple[str, Iterator[bytes]]]:
+def open_backup(source: str, key_file: str = "") -> Generator[tuple[str, Iterator[bytes]]]:
     """Opens a backup from which a cluster can be bootstrapped. Yields its path or URL, and its decrypted content in parts. Logs the files
     that were skipped."""
     keys = BackupKeys(key_file)
@@ -70,7 +70,7 @@ def open_backup(source: str, key_file: str = "") -> Iterator[tuple[str, Iterator
 
 
 @contextmanager
-def open_stored(source: str, keys: BackupKeys, *, needs_secrets: bool = False) -> Iterator[StoredBackup]:
+def open_stored(source: str, keys: BackupKeys, *, needs_secrets: bool = False) -> Generator[StoredBackup]:
     """Opens a backup without decrypting it. ``source`` is a path or ``s3://BUCKET/KEY``. A directory or a prefix means its newest backup
     (``newest.choose``). With ``needs_secrets``, a backup that has the cluster secrets (the CA and the gossip keys) is preferred."""
     with _as_bad_request(f"Error opening snapshot file: open {source}"):
@@ -320,7 +320,7 @@ def _reason(error: Exception) -> str:
 
 
 @contextmanager
-def _as_bad_request(context: str) -> Iterator[None]:
+def _as_bad_request(context: str) -> Generator[None]:
     try:
         yield
     except RostraError:

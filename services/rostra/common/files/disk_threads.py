@@ -10,10 +10,7 @@ from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Executor, Future
 from functools import partial
-from typing import Any, Final, ParamSpec, TypeVar
-
-P = ParamSpec("P")
-T = TypeVar("T")
+from typing import Any, Final
 
 MAX_THREADS: Final = 64
 """This exceeds the number of components of an agent that use files, so that a hanging disk leaves threads for the other disks."""
@@ -30,7 +27,7 @@ class DiskThreads(Executor):
         self._has_idle = False
         self._is_closed = False
 
-    def submit(self, work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+    def submit[**P, T](self, work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         result: Future[T] = Future()
         with self._condition:
             if self._has_idle:
@@ -74,6 +71,6 @@ class DiskThreads(Executor):
 THREADS: Final = DiskThreads(MAX_THREADS, "disk")
 
 
-def on_disk(work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> asyncio.Future[T]:
+def on_disk[**P, T](work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> asyncio.Future[T]:
     """Runs the file I/O in ``work`` in a disk thread, and returns a future for its result."""
     return asyncio.get_running_loop().run_in_executor(THREADS, contextvars.copy_context().run, partial(work, *args, **kwargs))

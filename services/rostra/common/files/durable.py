@@ -3,7 +3,7 @@
 import contextlib
 import errno
 import os
-from collections.abc import Iterator
+from collections.abc import Generator
 from pathlib import Path
 
 from rostra.common.system import sync_file
@@ -19,7 +19,7 @@ def make_directory(path: Path) -> None:
 
 
 @contextlib.contextmanager
-def changing_directory(path: Path) -> Iterator[None]:
+def changing_directory(path: Path) -> Generator[None]:
     """Syncs the directory after the block, so that the names which the block creates, renames or removes are durable, if the file system
     supports that. The directory is opened first, so that a process without a free descriptor changes nothing."""
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)

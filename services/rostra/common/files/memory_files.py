@@ -2,7 +2,7 @@
 
 import contextlib
 import os
-from collections.abc import Iterator
+from collections.abc import Generator
 from typing import IO, Final
 
 from rostra.common.system import DESCRIPTORS
@@ -11,7 +11,7 @@ IN_MEMORY: Final = "/dev/shm"  # noqa: S108 - the file has no name there, and on
 
 
 @contextlib.contextmanager
-def memory_file(content: bytes) -> Iterator[str]:
+def memory_file(content: bytes) -> Generator[str]:
     """Yields a path at which this process can read ``content``. The file is in no directory, so nothing is left after a crash. Read it
     only once: on macOS, all readers share one file offset."""
     with _unnamed_file() as file:

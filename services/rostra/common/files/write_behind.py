@@ -10,9 +10,9 @@ from rostra.common.files.disk_threads import on_disk
 STALL_TIMEOUT_S: Final = 0.5
 """A disk that takes longer than this for writes without fsync counts as stalled, and callers stop waiting for it."""
 
-Write = Callable[[], None]
+type Write = Callable[[], None]
 """A function that writes or removes one file, and handles its own errors."""
-Schedule = Callable[[Hashable, Write], None]
+type Schedule = Callable[[Hashable, Write], None]
 """A function that schedules a ``Write``, given a key that identifies the file."""
 
 

@@ -14,7 +14,7 @@ An expression is checked against the schema of the endpoint before any record is
 import re
 from collections.abc import Callable
 from functools import lru_cache
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from msgspec import Struct
 
@@ -23,7 +23,7 @@ from rostra.common.text.patterns import MAX_SIZE, PatternError, compile_pattern
 from rostra.common.text.text_files import decode_byte_escapes
 from rostra.errors import BadRequest
 
-Predicate: TypeAlias = Callable[[Any], bool]
+type Predicate = Callable[[Any], bool]
 
 MAX_LENGTH: Final = 4096
 MAX_DEPTH: Final = 64

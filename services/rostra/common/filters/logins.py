@@ -7,11 +7,11 @@ the empty one, and matches no regular expression (in Consul 1.8.7 it matches all
 
 from collections.abc import Iterator, Mapping
 from operator import itemgetter
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from rostra.common.filters.selectors import Field, FieldKind, Getter, Schema, UnknownValue
 
-Identity: TypeAlias = Mapping[str, Mapping[str, Any]]
+type Identity = Mapping[str, Mapping[str, Any]]
 """``{"value": {"user": "bob"}, "list": {"groups": ("ops",)}}``, or for Kubernetes ``{"serviceaccount": {"name": …, "namespace": …,
 "uid": …}}``."""
 

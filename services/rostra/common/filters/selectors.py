@@ -3,7 +3,7 @@
 import enum
 from collections.abc import Callable, Mapping, Sequence
 from operator import attrgetter, methodcaller
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from msgspec import Struct
 
@@ -11,7 +11,7 @@ from rostra.common.model.catalog import Locality
 from rostra.common.model.proxies import proxy_fields
 from rostra.errors import RostraError
 
-Getter: TypeAlias = Callable[[Any], Any]
+type Getter = Callable[[Any], Any]
 
 
 class UnknownValue(RostraError):

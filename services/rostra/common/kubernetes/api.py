@@ -7,7 +7,7 @@ Each request uses its own connection. Failures raise ``Unavailable`` or ``OSErro
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import Final, Generic, TypeVar
+from typing import Final
 from urllib.parse import urlencode
 
 import msgspec
@@ -19,8 +19,6 @@ from rostra.common.model.addresses import host_port
 from rostra.common.net.http_exchange import ExchangeError, Response, Tail, exchange
 from rostra.common.net.http_route import HttpRoute, endpoint, http_url
 from rostra.errors import Unavailable
-
-T = TypeVar("T")
 
 ITEMS_PER_REQUEST: Final = 100
 MAX_BYTES: Final = 64 << 20
@@ -39,7 +37,7 @@ class _Version(Struct, rename={"version": "resourceVersion", "rest": "continue"}
     rest: str = ""
 
 
-class _Page(Struct, Generic[T]):
+class _Page[T](Struct):
     metadata: _Version
     items: list[T] | None
 
@@ -65,11 +63,11 @@ class Api:
         self._kubeconfig = kubeconfig
         self._cached_access: ApiAccess | None = None
 
-    async def read(self, path: str, kind: type[T], timeout_s: float) -> T:
+    async def read[T](self, path: str, kind: type[T], timeout_s: float) -> T:
         """Returns one object."""
         return _decoded(await self._get(path, {}, timeout_s), kind)
 
-    async def pages(self, path: str, query: Mapping[str, str], kind: type[T]) -> AsyncIterator[tuple[Sequence[T], str]]:
+    async def pages[T](self, path: str, query: Mapping[str, str], kind: type[T]) -> AsyncIterator[tuple[Sequence[T], str]]:
         """Yields the items of each page, with the resource version of the list."""
         rest = ""
         while True:
@@ -79,7 +77,7 @@ class Api:
             if not (rest := page.metadata.rest):
                 return
 
-    async def watch(self, path: str, query: Mapping[str, str], kind: type[T], version: str, on_change: Callable[[T, bool], None]) -> str:
+    async def watch[T](self, path: str, query: Mapping[str, str], kind: type[T], version: str, on_change: Callable[[T, bool], None]) -> str:
         """Calls the callback with ``(item, exists)`` for each change after ``version``, until the server closes the watch. Returns the
         version from which the next watch continues."""
 
@@ -149,7 +147,7 @@ class _Lines(Tail):
             raise
 
 
-def _decoded(data: bytes | Raw, kind: type[T]) -> T:
+def _decoded[T](data: bytes | Raw, kind: type[T]) -> T:
     try:
         return msgspec.json.decode(data, type=kind)
     except (ValueError, RecursionError, msgspec.DecodeError) as error:

@@ -9,7 +9,7 @@ failed before are refused instead of queued, so an application that repeats them
 import asyncio
 import time
 from collections import OrderedDict
-from collections.abc import AsyncIterator, Hashable
+from collections.abc import AsyncGenerator, Hashable
 from contextlib import asynccontextmanager, suppress
 from typing import Final
 
@@ -36,7 +36,7 @@ class FailureLimit:
         """Hashes of credentials that were refused."""
 
     @asynccontextmanager
-    async def attempt(self, source: str, credentials: Hashable) -> AsyncIterator[None]:
+    async def attempt(self, source: str, credentials: Hashable) -> AsyncGenerator[None]:
         """Wraps one verification. Every exception in the block counts as a failure, even a cancellation, because the work was done. Raises
         ``Busy`` if the attempt gets no token."""
         bucket = self._buckets[source] = self._buckets.get(source) or _Bucket(self._burst, self._rate)

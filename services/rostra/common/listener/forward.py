@@ -88,7 +88,7 @@ def _forwarder(
     if not client_streaming:
         watch: Any = channel.unary_stream(path)
 
-        async def stream(request: bytes, context: Any) -> AsyncGenerator[bytes, None]:
+        async def stream(request: bytes, context: Any) -> AsyncGenerator[bytes]:
             _take_stream_caller(context)
             async with contextlib.aclosing(_relay_responses(watch(request), None, context)) as responses:
                 async for response in responses:
@@ -97,7 +97,7 @@ def _forwarder(
         return grpc.unary_stream_rpc_method_handler(stream)
     exchange: Any = channel.stream_stream(path)
 
-    async def bidirectional(requests: Any, context: Any) -> AsyncGenerator[bytes, None]:
+    async def bidirectional(requests: Any, context: Any) -> AsyncGenerator[bytes]:
         _take_stream_caller(context)
         async with contextlib.aclosing(_relay_responses(exchange(), requests, context)) as responses:
             async for response in responses:
@@ -127,7 +127,7 @@ def _take_stream_caller(context: Any) -> None:
         CLIENT.set(client)
 
 
-async def _relay_responses(call: Any, requests: Any, context: Any) -> AsyncGenerator[bytes, None]:
+async def _relay_responses(call: Any, requests: Any, context: Any) -> AsyncGenerator[bytes]:
     pump = asyncio.ensure_future(write_all(requests, call)) if requests is not None else None
     try:
         async for response in call:

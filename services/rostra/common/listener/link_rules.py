@@ -6,15 +6,13 @@ first message of a stream, in which the sender identifies itself.
 """
 
 from collections.abc import Mapping
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from google.protobuf.message import Message
 
 from rostra.common.rpc.fields import is_repeated
 from rostra.errors import BadRequest, PermissionDenied
 from rostra.v1 import catalog_stream_pb2 as pb
-
-M = TypeVar("M", bound=Message)
 
 MAX_ITEMS: Final = 1024
 """The maximum length of a list of messages in a request, because a request is filtered without yielding to the event loop."""
@@ -99,7 +97,7 @@ def check_link_method(path: str) -> None:
         raise PermissionDenied(ONLY_DISCOVERY)
 
 
-def filtered(request: M, member: str) -> M:
+def filtered[M: Message](request: M, member: str) -> M:
     """Returns a copy with only the permitted fields, whose ``Hello`` has ``member`` as its node name: the name under which the link was
     admitted. Raises ``PermissionDenied`` for a topic that is not permitted, and ``BadRequest`` for a list that is too long."""
     copy = type(request)()

@@ -4,7 +4,7 @@
 from collections.abc import AsyncIterator, Callable, Container, Iterable, Sequence
 from functools import cache
 from operator import methodcaller
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import grpc
 from google.protobuf import descriptor_pool
@@ -24,8 +24,6 @@ _STANDARD: Final = {
     **dict.fromkeys(_PACKAGES, reflection_pb2.DESCRIPTOR),
 }
 """rostra's copies of the standard protobuf files (``rostra.standard``), by the package name under which clients know them."""
-
-T = TypeVar("T")
 
 
 def reflection_handlers(services: Iterable[str], served: Container[str] | None = None) -> list[grpc.GenericRpcHandler]:
@@ -103,7 +101,7 @@ def _with_imports(file: FileDescriptor) -> dict[str, FileDescriptor]:
     return files
 
 
-def _find(look_up: Callable[[Any], T]) -> T | None:
+def _find[T](look_up: Callable[[Any], T]) -> T | None:
     for pool in (_standard_pool(), descriptor_pool.Default()):
         try:
             return look_up(pool)

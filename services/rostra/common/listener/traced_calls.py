@@ -5,7 +5,7 @@ metadata.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections.abc import AsyncIterator, Generator, Iterable
 from contextlib import aclosing, contextmanager
 from typing import Any, Final
 
@@ -37,7 +37,7 @@ def traced_handler(
     behaviour, trace, name = behaviour_of(handler), accept(request_id, parent, state), path.removeprefix("/")
 
     @contextmanager
-    def step_of(context: Any) -> Iterator[Any]:
+    def step_of(context: Any) -> Generator[Any]:
         step = start_step("gateway", name, trace) if is_public else Step(trace)
         traced_context = _TracedContext(context, parts(step.trace)[0])
         STEP.set(step)

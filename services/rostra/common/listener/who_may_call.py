@@ -94,7 +94,7 @@ class Only(NamedTuple):
     or_token: Permission | None = None
 
 
-CallerRule = Anybody | Token | Only
+type CallerRule = Anybody | Token | Only
 
 
 class Row(NamedTuple):

@@ -7,15 +7,13 @@ together.
 
 import asyncio
 from collections.abc import Callable
-from typing import Final, Generic, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 TICK_S: Final = 0.02
 """Deadlines are noticed up to this much too late, never too early."""
 
 
-class Deadlines(Generic[T]):
+class Deadlines[T]:
     """Calls ``expired(item)`` once for every item that was not removed before its deadline, and removes it."""
 
     def __init__(self, expired: Callable[[T], object]) -> None:

@@ -23,9 +23,7 @@ from functools import lru_cache
 from heapq import heappop, heappush
 from itertools import count
 from time import perf_counter, thread_time
-from typing import Any, Final, NamedTuple, TypeVar
-
-T = TypeVar("T")
+from typing import Any, Final, NamedTuple
 
 SLICE_S: Final = 0.001
 """The length of a slice in wall-clock time, not CPU time. On a busy machine a slice does less work, but at least one step."""
@@ -123,7 +121,7 @@ async def take_turn(kind: str) -> None:
         await lanes[kind].wait(next(_numbers))
 
 
-async def in_slices(items: Iterable[T], time_slice: TimeSlice | None = None) -> AsyncIterator[T]:
+async def in_slices[T](items: Iterable[T], time_slice: TimeSlice | None = None) -> AsyncIterator[T]:
     """Yields ``items``, and lets other tasks run after each slice. For work that takes some microseconds per item. A request passes its
     ``time_slice``."""
     time_slice = time_slice or TimeSlice()
@@ -133,7 +131,7 @@ async def in_slices(items: Iterable[T], time_slice: TimeSlice | None = None) -> 
             await time_slice.next()
 
 
-async def sorted_in_slices(items: Iterable[T], key: Callable[[T], Any], time_slice: TimeSlice | None = None) -> Iterator[T]:
+async def sorted_in_slices[T](items: Iterable[T], key: Callable[[T], Any], time_slice: TimeSlice | None = None) -> Iterator[T]:
     """Sorts like ``sorted``, but in slices. Half of the work is done while the result is iterated, so iterate in slices too."""
     heap: list[tuple[Any, int, T]] = []
     async for item in in_slices(items, time_slice):

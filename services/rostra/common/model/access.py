@@ -13,7 +13,7 @@ import enum
 from base64 import b64encode
 from collections.abc import Hashable, Iterator
 from hashlib import blake2b
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -244,9 +244,9 @@ class BindingRule(Struct, frozen=True):
     template_variable: str = ""
 
 
-AccessRecord: TypeAlias = Policy | Role | Token | AuthMethod | BindingRule
+AccessRecord = Policy | Role | Token | AuthMethod | BindingRule
 
-Copied: TypeAlias = Policy | Role | Token
+type Copied = Policy | Role | Token
 """The records that a secondary datacenter replicates from the primary one. In a copy, ``origin`` is the primary datacenter. It is empty in
 a record that was created locally."""
 
@@ -344,7 +344,7 @@ class SetSecrets(Struct, frozen=True):
     cluster_secrets: ClusterSecrets
 
 
-AccessCommand: TypeAlias = SetAccess | RemoveAccess | BeginAccess | ExpireTokens | AdmitNode | NoteMember | SetSecrets
+type AccessCommand = SetAccess | RemoveAccess | BeginAccess | ExpireTokens | AdmitNode | NoteMember | SetSecrets
 
 
 class OidcCallback(Struct, frozen=True):

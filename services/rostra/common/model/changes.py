@@ -1,7 +1,5 @@
 """``Command``: the union of all commands in the replicated log, each of which changes the catalog."""
 
-from typing import TypeAlias
-
 from msgspec import Struct
 
 from rostra.common.model.access import AccessCommand
@@ -24,7 +22,7 @@ class CommandGroup(Struct, frozen=True):
     """Set only in an empty group: see ``CatalogState.needs_alignment``."""
 
 
-Command: TypeAlias = (
+type Command = (
     Registration
     | Deregistration
     | CommandGroup

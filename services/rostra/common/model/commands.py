@@ -13,7 +13,7 @@ A new type has its level in its row. A new *field* of an existing command or rec
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache
-from typing import Any, Final, Generic, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from google.protobuf.descriptor import Descriptor
 from google.protobuf.message import DecodeError, Message
@@ -90,8 +90,6 @@ from rostra.common.model.virtual_nodes import VIRTUAL_LEVEL, is_virtual
 from rostra.errors import BadRequest
 from rostra.v1 import command_pb2, snapshot_pb2
 
-C = TypeVar("C")
-
 MAX_GROUP: Final = 1024
 """The maximum number of commands in a group."""
 
@@ -151,7 +149,7 @@ FIELD_LEVELS: Final[Mapping[str, int]] = {
 ``rostra.v1.Service.locality``."""
 
 
-class CommandType(Struct, Generic[C], frozen=True):
+class CommandType[C](Struct, frozen=True):
     """One type of command."""
 
     field: str

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 from msgspec import Struct, field
 
@@ -73,7 +73,7 @@ def encode_date(wall_ns: int) -> bytes:
     return wall_ns.to_bytes(DATE_BYTES) if wall_ns > 0 else b""
 
 
-ApplyEntries: TypeAlias = Callable[[Sequence[CommittedEntry]], bool]
+type ApplyEntries = Callable[[Sequence[CommittedEntry]], bool]
 """A callback that applies committed entries synchronously. It returns False and does nothing if they are not the next ones, or if the state
 machine has to wait for something. The state machine then gets them from its stream."""
 
@@ -134,7 +134,7 @@ class SnapshotWanted(Struct, frozen=True):
     minimum_index: int
 
 
-AttachEvent: TypeAlias = Entries | SnapshotStart | SnapshotData | SnapshotWanted
+type AttachEvent = Entries | SnapshotStart | SnapshotData | SnapshotWanted
 """A message of the ``Attach`` stream, on which consensus sends the log to a state machine."""
 
 

@@ -43,6 +43,6 @@ class ListedKeys(Struct, frozen=True):
 
     index: int
     contact: Contact
-    parts: AsyncGenerator[Sequence[KeyValue], None]
+    parts: AsyncGenerator[Sequence[KeyValue]]
     may_hide: bool = False
     """Whether the token lacks the permission to read some keys with the prefix. Only the catalog's own lists set it."""

@@ -6,7 +6,7 @@ becomes one character (``key_text`` and ``key_bytes``).
 
 import codecs
 import enum
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -117,7 +117,7 @@ class CheckOperation(Struct, frozen=True):
     check: Check
 
 
-Operation: TypeAlias = KeyOperation | NodeOperation | ServiceOperation | CheckOperation
+type Operation = KeyOperation | NodeOperation | ServiceOperation | CheckOperation
 
 
 class Transaction(Struct, frozen=True):

@@ -5,7 +5,7 @@ still succeed, so it is proposed again without them (docs/design/versions.md#lev
 refused.
 """
 
-from typing import TypeVar, cast
+from typing import cast
 
 from msgspec.structs import replace
 
@@ -14,10 +14,8 @@ from rostra.common.model.changes import CommandGroup
 from rostra.common.model.keys import NodeOperation, ServiceOperation, Transaction
 from rostra.common.model.queries import SetQuery
 
-T = TypeVar("T")
 
-
-def older_form(value: T) -> T:
+def older_form[T](value: T) -> T:
     """Returns a command, or a part of one, without ``Proxy``, ``Connect``, ``Locality`` and the marks of empty lists."""
     older: object = value
     match value:

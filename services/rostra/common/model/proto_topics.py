@@ -1,7 +1,7 @@
 """Converts the entries of topics to protobuf messages and back. A new type of value needs a row here."""
 
 from collections.abc import Callable, Sequence
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from google.protobuf.message import Message
 from msgspec import Struct
@@ -27,10 +27,8 @@ from rostra.common.model.sessions import Session
 from rostra.common.model.topics import Entry
 from rostra.v1 import catalog_stream_pb2
 
-V = TypeVar("V")
 
-
-class _EntryValue(Struct, Generic[V], frozen=True):
+class _EntryValue[V](Struct, frozen=True):
     """A type of value in topic entries. ``field`` is its field in ``rostra.v1.TopicEntry``."""
 
     field: str

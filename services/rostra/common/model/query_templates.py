@@ -19,7 +19,7 @@ from rostra.errors import BadRequest
 _PART: Final = re.compile(r"\$\$|\$\{")
 _EXPRESSION: Final = re.compile(r"(\s*)(?:match\s*\(\s*(-?[0-9]{1,9})\s*\)|([A-Za-z_][A-Za-z0-9_.]*)(\s*\()?)\s*(\})?")
 
-Fill = Callable[[str, str], str]
+type Fill = Callable[[str, str], str]
 """A function that returns a text with its expressions replaced. Its second argument names the field, for errors."""
 
 

@@ -23,7 +23,7 @@ NOT_RUN: Final = "Not run: "
 """The start of the output of a check that its runner refuses to run. The reason follows."""
 NOT_ALLOWED: Final = "external_checks.allow does not permit "
 
-Groups = dict[str, list[str]]
+type Groups = dict[str, list[str]]
 """The node names of the passing runners, by group. The empty name is for the runners without a group."""
 
 

@@ -3,7 +3,7 @@
 
 import enum
 from collections.abc import AsyncGenerator, Sequence
-from typing import Any, Final, Protocol, TypeAlias
+from typing import Any, Final, Protocol
 
 from msgspec import Struct
 
@@ -12,7 +12,7 @@ from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.key_responses import KeyPrefix, ListedKeys
 from rostra.common.model.topics import Topic
 
-Page: TypeAlias = Sequence[Any]
+type Page = Sequence[Any]
 """A page of records of one type, which depends on the topic: ``Node``, ``ServiceSummary``, ``ServiceInstance`` or ``Check``."""
 SMALL_TOPIC_ENTRIES: Final = 1000
 """Up to this many entries, a view takes only a few MB and can serve stale reads in an outage, so it is worth building even for a first
@@ -53,7 +53,7 @@ class ListedTopic(Struct, frozen=True):
     """Whether the topic has records that the token may not see, regardless of the conditions."""
     is_empty: bool
     """Whether the topic has no records at all."""
-    pages: AsyncGenerator[Page, None]
+    pages: AsyncGenerator[Page]
 
 
 class InProcessLists(Protocol):

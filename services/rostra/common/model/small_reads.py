@@ -2,7 +2,7 @@
 (docs/architecture.md, "A read")."""
 
 from collections.abc import Sequence
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from msgspec import Struct
 
@@ -10,7 +10,7 @@ from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.key_responses import FoundKey, FoundKeys, KeyPrefix
 from rostra.common.model.topics import Entry, Topic
 
-ReadTarget: TypeAlias = bytes | KeyPrefix | Topic
+type ReadTarget = bytes | KeyPrefix | Topic
 """What to read: a key, the keys with a prefix, or the topic of a service or node, with its name in lower case."""
 
 
@@ -25,7 +25,7 @@ class FoundEntries(Struct, frozen=True):
     """Whether the topic has entries that the token may not see."""
 
 
-Found: TypeAlias = FoundKey | FoundEntries
+type Found = FoundKey | FoundEntries
 
 
 class InProcessReads(Protocol):

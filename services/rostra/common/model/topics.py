@@ -1,7 +1,7 @@
 """Topics: the parts of the catalog that clients can watch, and their entries (docs/architecture.md, "A read")."""
 
 import enum
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct, msgpack
 
@@ -79,7 +79,7 @@ ACCESS_TOPIC: Final = Topic(TopicKind.ACCESS)
 QUERIES_TOPIC: Final = Topic(TopicKind.QUERIES)
 """A topic without entries, because queries contain tokens. Its index rises whenever a query changes."""
 
-Value: TypeAlias = Node | ServiceSummary | ServiceInstance | Service | Check | KeyValue | Session | TokenGrants
+type Value = Node | ServiceSummary | ServiceInstance | Service | Check | KeyValue | Session | TokenGrants
 
 
 class Entry(Struct, frozen=True, gc=False):

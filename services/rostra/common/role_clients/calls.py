@@ -10,7 +10,7 @@ from abc import ABC, abstractmethod
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
 from functools import cache, partial
-from typing import Any, ClassVar, Final, NamedTuple, Self, TypeVar
+from typing import Any, ClassVar, Final, NamedTuple, Self
 
 from google.protobuf.message import DecodeError
 from grpc import aio
@@ -26,9 +26,8 @@ from rostra.v1 import common_pb2
 
 REQUEST_ID_BYTES: Final = 16
 
-T = TypeVar("T")
 
-Attempt = Callable[[aio.Channel, float], Awaitable[T]]
+type Attempt[T] = Callable[[aio.Channel, float], Awaitable[T]]
 """A function that sends a request once. Its arguments are the channel to a server and the remaining hold time."""
 
 
@@ -54,7 +53,7 @@ class ServerChoice(ABC):
     """If set, short calls made in the same iteration of the event loop are sent together on one stream."""
 
     @abstractmethod
-    async def call_with_retries(self, attempt: Attempt[T], repeat: RetryPolicy) -> T:
+    async def call_with_retries[T](self, attempt: Attempt[T], repeat: RetryPolicy) -> T:
         """Returns the result of the first attempt that succeeds."""
 
     @abstractmethod
@@ -69,7 +68,7 @@ class OneServer(ServerChoice):
         self.batches = batches
         self._channel = channel
 
-    async def call_with_retries(self, attempt: Attempt[T], repeat: RetryPolicy) -> T:
+    async def call_with_retries[T](self, attempt: Attempt[T], repeat: RetryPolicy) -> T:
         return await attempt(self._channel, self.hold_s)
 
     async def catch_up(self, index: int) -> None:
@@ -149,14 +148,14 @@ class ServerClient:
                 first.meta.index = min(first.meta.index, page.meta.index)
             yield page
 
-    async def _stream(self, method: str, request: Any, *, is_often_short: bool = False) -> tuple[Any, AsyncGenerator[Any, None]]:
+    async def _stream(self, method: str, request: Any, *, is_often_short: bool = False) -> tuple[Any, AsyncGenerator[Any]]:
         """Calls a server-streaming read like ``_call``, and retries it if the server fails before the first message.
 
         Returns the first message and a generator of the others, which the caller must exhaust or close. With ``is_often_short``, the call
         is sent in a batch or, within the process, runs in the task that reads it.
         """
 
-        async def attempt(channel: aio.Channel, hold_s: float) -> tuple[Any, AsyncGenerator[Any, None]]:
+        async def attempt(channel: aio.Channel, hold_s: float) -> tuple[Any, AsyncGenerator[Any]]:
             request.header.CopyFrom(request_header(self._datacenter, hold_s))
             if is_often_short and (stream := self._batch_stream(channel)) is not None and fits(data := request.SerializeToString()):
                 path, decode = _method_info(self.stub, method)
@@ -214,7 +213,7 @@ def request_header(datacenter: str, timeout_s: float, request_id: bytes = b"") -
     return common_pb2.RequestHeader(datacenter=datacenter, request_id=request_id, timeout_ms=milliseconds(timeout_s))
 
 
-async def response_of(call: Awaitable[T]) -> T:
+async def response_of[T](call: Awaitable[T]) -> T:
     """Waits for the response of a unary call. Raises the server's error."""
     try:
         return require_decoded(await call)
@@ -222,7 +221,7 @@ async def response_of(call: Awaitable[T]) -> T:
         raise error_from_failure(failure) from None
 
 
-async def messages_of(method: Any, request: Any) -> AsyncGenerator[Any, None]:
+async def messages_of(method: Any, request: Any) -> AsyncGenerator[Any]:
     """Yields the responses of a method that streams. Raises the server's error. Closing the generator cancels the call."""
     call = None
     try:
@@ -238,7 +237,7 @@ async def messages_of(method: Any, request: Any) -> AsyncGenerator[Any, None]:
             call.cancel()
 
 
-async def _in_process_responses(responses: AsyncGenerator[Any, None]) -> AsyncGenerator[Any, None]:
+async def _in_process_responses(responses: AsyncGenerator[Any]) -> AsyncGenerator[Any]:
     try:
         async for message in responses:
             yield message
@@ -248,7 +247,7 @@ async def _in_process_responses(responses: AsyncGenerator[Any, None]) -> AsyncGe
         await responses.aclose()
 
 
-async def converted(convert: Callable[[Any], T], others: AsyncGenerator[Any, None], *first: Any) -> AsyncGenerator[T, None]:
+async def converted[T](convert: Callable[[Any], T], others: AsyncGenerator[Any], *first: Any) -> AsyncGenerator[T]:
     """Yields the converted messages of a stream, starting with ``first``, the messages that were already read."""
     async with aclosing(others):
         for message in first:

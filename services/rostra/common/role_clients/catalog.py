@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from hashlib import sha256
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from msgspec import Struct
 
@@ -34,8 +34,6 @@ from rostra.common.role_clients.gossip import KEYS_TIMEOUT_S, KeyAction, KeyChan
 from rostra.v1 import catalog_pb2, common_pb2, consensus_pb2, gossip_pb2, raft_pb2
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 
-T = TypeVar("T")
-
 QUICK_TIMEOUT_S: Final = 1.0
 """The timeout of a request that will soon be repeated anyway."""
 
@@ -50,7 +48,7 @@ class ReadOptions(Struct, frozen=True):
     filter: str = ""
 
 
-class Result(Struct, Generic[T], frozen=True):
+class Result[T](Struct, frozen=True):
     """A response with the log index of its last change, and the freshness of the server's state."""
 
     value: T
@@ -197,7 +195,7 @@ def blocking_s(options: ReadOptions) -> float:
     return (options.wait_s or 300.0) if options.wait_index else 0.0
 
 
-def result_from(value: T, meta: common_pb2.ReadMeta) -> Result[T]:
+def result_from[T](value: T, meta: common_pb2.ReadMeta) -> Result[T]:
     """Wraps a value in a ``Result``, with the index and freshness that the server reported."""
     return Result(value, meta.index, meta.known_leader, meta.last_contact_ms, consistency_from_proto(meta.consistency), meta.may_hide)
 

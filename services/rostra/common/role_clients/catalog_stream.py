@@ -54,7 +54,7 @@ from rostra.common.role_clients.messages import (
     WatchRequest,
     WriteResult,
 )
-from rostra.common.role_clients.streams import BidiStream, Request, Response, in_groups, milliseconds
+from rostra.common.role_clients.streams import BidiStream, in_groups, milliseconds
 from rostra.common.role_clients.token_messages import WatchTokens, token_requests, token_states, token_states_in_topic
 from rostra.common.rpc.caller import IS_SYNC
 from rostra.common.rpc.hello import make_hello
@@ -142,7 +142,7 @@ class CatalogStreamClient:
         return stream
 
 
-class _CatalogStream(BidiStream[Request, Response]):
+class _CatalogStream[Request, Response](BidiStream[Request, Response]):
     """Base of both streams. ``access`` is the catalog's access control mode. ``refusal`` is why the catalog refuses all requests, or empty
     if it serves them."""
 

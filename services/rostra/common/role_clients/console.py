@@ -1,7 +1,7 @@
 """Client of ``ConsoleService``, which gives the web console the current problems, their start times and recent changes. Takes and returns
 protobuf messages, because the responses are only displayed."""
 
-from typing import Any, TypeVar
+from typing import Any
 
 from google.protobuf.message import Message
 
@@ -9,8 +9,6 @@ from rostra.common.role_clients.calls import ServerClient
 from rostra.common.role_clients.catalog import DEFAULT, ReadOptions, blocking_s, options_to_proto
 from rostra.v1 import console_pb2
 from rostra.v1.console_pb2_grpc import ConsoleServiceStub
-
-Response = TypeVar("Response", bound=Message)
 
 
 class ConsoleClient(ServerClient):
@@ -73,7 +71,7 @@ class ConsoleClient(ServerClient):
         request = console_pb2.FindRequest(query=query, limit=limit, separate_maintenance=separate_maintenance)
         return await self._read("Find", request, options, console_pb2.FindResponse)
 
-    async def _read(self, method: str, request: Any, options: ReadOptions, _kind: type[Response]) -> Response:
+    async def _read[Response: Message](self, method: str, request: Any, options: ReadOptions, _kind: type[Response]) -> Response:
         request.read.CopyFrom(options_to_proto(options))
         response: Response = await self._call(method, request, wait_s=blocking_s(options))
         return response

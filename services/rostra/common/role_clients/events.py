@@ -17,7 +17,7 @@ class EventClient:
     def __init__(self, channel: aio.Channel) -> None:
         self._stub = EventServiceStub(channel)
 
-    def watch_events(self, name: str = "", after_id: str = "") -> AsyncGenerator[Sequence[Event], None]:
+    def watch_events(self, name: str = "", after_id: str = "") -> AsyncGenerator[Sequence[Event]]:
         """Yields first the events that the agent remembers, oldest first and possibly none, and then new events as they arrive.
 
         ``name``, if set, selects the events with that name. ``after_id`` resumes an earlier watch after the event with this ID, if the

@@ -3,7 +3,7 @@
 import enum
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import aclosing
-from typing import Final, TypeAlias
+from typing import Final
 
 from grpc import aio
 from msgspec import Struct
@@ -77,7 +77,7 @@ class Settled(Struct, frozen=True):
     """The event that the member list is complete from now on."""
 
 
-MemberEvent: TypeAlias = Members | MemberChange | Settled
+type MemberEvent = Members | MemberChange | Settled
 
 
 class JoinOutcome(Struct, frozen=True):
@@ -249,7 +249,7 @@ class GossipClient:
         request = gossip_pb2.SendUserEventRequest(name=name, payload=payload, coalesce=coalesce, pool=_pool(pool))
         return int((await response_of(self._stub.SendUserEvent(request, timeout=timeout_s))).ltime)
 
-    async def watch_user_events(self, pool: str = LAN) -> AsyncGenerator[UserEvent, None]:
+    async def watch_user_events(self, pool: str = LAN) -> AsyncGenerator[UserEvent]:
         """Yields the user events that arrive from now on."""
         request = gossip_pb2.WatchUserEventsRequest(hello=self._hello, pool=_pool(pool))
         lost = 0

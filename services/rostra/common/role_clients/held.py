@@ -5,7 +5,7 @@ import asyncio
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import grpc
 from grpc import aio
@@ -17,8 +17,6 @@ from rostra.errors import UnknownOutcome
 RETRY_S: Final = 0.05
 READS: Final = ("Get", "List", "WaitFor", "Explain", "Find")
 """The name prefixes of the methods that change nothing."""
-
-T = TypeVar("T")
 
 
 class Fallback(NamedTuple):
@@ -80,7 +78,7 @@ class HeldChannel:
 
         return choose
 
-    async def _hold(self, attempt: Callable[[], Awaitable[T]], *, is_read: bool, at_most_s: float = math.inf) -> T:
+    async def _hold[T](self, attempt: Callable[[], Awaitable[T]], *, is_read: bool, at_most_s: float = math.inf) -> T:
         clock = asyncio.get_running_loop().time
         deadline = clock() + at_most_s
         while True:

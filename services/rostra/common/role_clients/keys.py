@@ -173,9 +173,7 @@ class KeyValueClient(ServerClient):
         response = await self._call("Transact", request, RetryPolicy.WITH_ID, request_id=request_id)
         return response.index, _result(response)
 
-    async def read(
-        self, transaction: Transaction, consistency: Consistency = Consistency.DEFAULT
-    ) -> AsyncGenerator[TransactionResult, None]:
+    async def read(self, transaction: Transaction, consistency: Consistency = Consistency.DEFAULT) -> AsyncGenerator[TransactionResult]:
         """Runs a read-only transaction, and yields its result in parts, because it may be larger than a message. All parts reflect the same
         point in time. If the transaction fails, the only part contains the errors."""
         message, level = transaction_to_proto(transaction), _consistency_to_proto(consistency)

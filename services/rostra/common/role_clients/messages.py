@@ -4,7 +4,7 @@ They mirror ``proto/rostra/v1/catalog_stream.proto``. ``rostra.common.role_clien
 """
 
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -87,7 +87,7 @@ class Receipt(Struct, frozen=True):
     number: int
 
 
-WatchRequest: TypeAlias = Subscribe | Unsubscribe | BarrierRequest | Pace | Receipt | Keep
+type WatchRequest = Subscribe | Unsubscribe | BarrierRequest | Pace | Receipt | Keep
 
 
 class SnapshotPart(Struct, frozen=True):
@@ -171,7 +171,7 @@ class KeptNotice(Struct, frozen=True):
     is_confirmed: bool = False
 
 
-WatchEvent: TypeAlias = KeptNotice | SnapshotPart | Delta | Resumed | Ended | BarrierResponse | Contact | TokenStates
+type WatchEvent = KeptNotice | SnapshotPart | Delta | Resumed | Ended | BarrierResponse | Contact | TokenStates
 
 
 class WriteResult(Struct, frozen=True):

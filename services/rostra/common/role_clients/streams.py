@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import nullcontext
 from itertools import repeat
 from types import TracebackType
-from typing import Any, Final, Generic, Self, TypeVar
+from typing import Any, Final, Self
 
 import grpc
 from google.protobuf.message import Message
@@ -18,10 +18,6 @@ from rostra.common.rpc.status import error_from_rpc, require_decoded
 from rostra.errors import RostraError, Unavailable
 from rostra.v1 import common_pb2
 
-Request = TypeVar("Request")
-Response = TypeVar("Response")
-M = TypeVar("M", bound=Message)
-
 HELLO_TIMEOUT_S: Final = 1.0
 """The maximum wait for the server's Hello. A server without a response counts as failed."""
 HELLO_STEPS: Final = 40
@@ -32,7 +28,7 @@ GROUP_BYTES: Final = 64 * 1024
 """The count and size limits for messages that are sent together as one. The receiver converts such a group in a few milliseconds."""
 
 
-class BidiStream(Generic[Request, Response]):
+class BidiStream[Request, Response]:
     """An async context manager that opens the stream at the start and cancels it at the end. One task may send and another may receive.
 
     ``cluster_id`` and ``peer`` (the server's description for error messages) come from the server's Hello. After an error the stream cannot
@@ -119,7 +115,7 @@ def _translate_cancellation(error: asyncio.CancelledError) -> BaseException:
     return error if task is None or task.cancelling() else Unavailable("the stream was cancelled")
 
 
-def in_groups(messages: Iterable[M]) -> Iterator[list[M]]:
+def in_groups[M: Message](messages: Iterable[M]) -> Iterator[list[M]]:
     """Splits messages into groups within the limits, in order. A large message forms a group of its own."""
     group: list[M] = []
     size = 0

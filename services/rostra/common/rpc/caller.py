@@ -4,7 +4,7 @@ Each call to another process carries both as gRPC metadata, and the listener the
 the context. A task that sets no token acts for the anonymous token, so forgetting to set one grants nothing.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Generator, Iterable
 from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any, Final, NamedTuple
@@ -44,7 +44,7 @@ LINK_KEY: Final = "x-rostra-link"
 
 
 @contextmanager
-def acting_for(secret: str) -> Iterator[None]:
+def acting_for(secret: str) -> Generator[None]:
     """Makes the calls and writes within the block act for this token."""
     before = TOKEN.set(secret)
     try:

@@ -2,14 +2,12 @@
 
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from rostra.errors import RostraError, Timeout, Unavailable
 
-T = TypeVar("T")
 
-
-async def first_response(calls: Sequence[Callable[[], Coroutine[Any, Any, T]]], *, next_after_s: float, within_s: float) -> T:
+async def first_response[T](calls: Sequence[Callable[[], Coroutine[Any, Any, T]]], *, next_after_s: float, within_s: float) -> T:
     """Returns the first successful response. The next call starts when one fails, or when none has responded for ``next_after_s``.
 
     When all have failed, or after ``within_s``, raises the first error that is neither ``Unavailable`` nor ``Timeout``, or else the last

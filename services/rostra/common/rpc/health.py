@@ -17,7 +17,7 @@ SERVICE: Final = "grpc.health.v1.Health"
 POLL_S: Final = 0.25
 HANDSHAKE_S: Final = 0.5
 
-Readiness = Mapping[str, Callable[[], bool | Awaitable[bool]]]
+type Readiness = Mapping[str, Callable[[], bool | Awaitable[bool]]]
 """Maps each full service name to a function that returns whether its role is ready. The function is asynchronous if the role is in another
 process. The empty name stands for the whole process, which is serving by default."""
 

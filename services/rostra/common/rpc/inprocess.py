@@ -33,7 +33,7 @@ STREAM_LIMIT: Final = 64
 IN_PROCESS: Final = "in-process"
 """The peer name that a servicer's context gives for a caller in the same process."""
 
-Metadata = tuple[tuple[str, str | bytes], ...]
+type Metadata = tuple[tuple[str, str | bytes], ...]
 
 
 class _Aborted(aio.AbortError):
@@ -121,7 +121,7 @@ class InProcessChannel(Channel):
 
         return call
 
-    async def stream_inline(self, method: str, request: Any) -> AsyncGenerator[Any, None]:
+    async def stream_inline(self, method: str, request: Any) -> AsyncGenerator[Any]:
         """Yields the responses of a streaming method, which runs in the caller's task and only while the caller waits for the next
         response.
 
@@ -354,7 +354,7 @@ class _Requests:
 async def _serve(
     channel: InProcessChannel,
     method: str,
-    behaviour: Callable[[Any, Any], AsyncGenerator[Any, None]] | None,
+    behaviour: Callable[[Any, Any], AsyncGenerator[Any]] | None,
     incoming: Any,
     timeout: float | None,
     metadata: Metadata,

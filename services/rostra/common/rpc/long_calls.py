@@ -5,7 +5,7 @@ because the limit on the number of calls covers them.
 """
 
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Generator
 from functools import cache
 from typing import Any, Final
 
@@ -65,7 +65,7 @@ class LongCalls:
         self.size = 0
 
     @contextlib.contextmanager
-    def counted(self, size: int) -> Iterator[None]:
+    def counted(self, size: int) -> Generator[None]:
         """Counts a request of this size during the block. Raises ``Busy`` if it is large and there is no room for it."""
         size = size if size > USUAL_BYTES else 0
         if self.size + size > MAX_BYTES:

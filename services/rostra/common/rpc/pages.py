@@ -7,7 +7,7 @@ key of the last entry. So any server can continue a list, and each page reflects
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, MutableSequence, Sequence
 from contextlib import suppress
-from typing import Any, Final, Protocol, TypeAlias, TypeVar
+from typing import Any, Final, Protocol
 
 import msgspec
 from google.protobuf.message import Message
@@ -30,10 +30,7 @@ CHUNK: Final = 16
 
 USE_PAGES_ADVICE: Final = 'set "paged", and request each following page with "after"'
 
-PageKey: TypeAlias = str | tuple[str, ...]
-K = TypeVar("K")
-R = TypeVar("R")
-M = TypeVar("M", bound=Message)
+type PageKey = str | tuple[str, ...]
 
 
 class Page:
@@ -55,14 +52,14 @@ class Page:
         """Counts the size of a field that every page has."""
         self._size += size_in_list(message)
 
-    def add(self, field: MutableSequence[M], key: PageKey, message: M) -> bool:
+    def add[M: Message](self, field: MutableSequence[M], key: PageKey, message: M) -> bool:
         """Appends the entry to ``field``. Returns False if it belongs to the next page."""
         if not self._admits(key, size_in_list(message)):
             return False
         field.append(message)
         return True
 
-    def take(self, fragments: Sequence[bytes], size: int, records: Sequence[R], key: Callable[[R], PageKey]) -> Sequence[bytes]:
+    def take[R](self, fragments: Sequence[bytes], size: int, records: Sequence[R], key: Callable[[R], PageKey]) -> Sequence[bytes]:
         """Returns the leading ``fragments`` that belong to this page. They are the encoded ``records``, and have ``size`` bytes in total.
         The page is full when ``next`` is set."""
         if fragments and self._size + size <= (self.page_bytes if self._paged else self._max_bytes - OTHER_FIELDS_BYTES):
@@ -89,7 +86,7 @@ class Page:
         self._last = key
         return True
 
-    async def fill(
+    async def fill[M: Message, R](
         self,
         field: MutableSequence[M],
         entries: Iterable[tuple[PageKey, R | None]],
@@ -149,7 +146,7 @@ class NamedPage(Page):
         return msgspec.json.encode((self._name, (key,) if isinstance(key, str) else key)).decode()
 
 
-def first_page(field: MutableSequence[M], messages: Iterable[M], key: Callable[[M], str], *, paged: bool) -> str:
+def first_page[M: Message](field: MutableSequence[M], messages: Iterable[M], key: Callable[[M], str], *, paged: bool) -> str:
     """Fills ``field`` without yielding to the event loop, for the lists that an agent has of its own node and pool. Returns ``next``."""
     page = Page(paged=paged, max_bytes=RAISED_BYTES)
     for message in messages:
@@ -164,7 +161,7 @@ def size_in_list(message: Message) -> int:
     return 2 + size.bit_length() // 7 + size
 
 
-def entries_after(next_chunk: Callable[[K], Sequence[tuple[K, R]]], after: K) -> Iterator[tuple[K, R]]:
+def entries_after[K, R](next_chunk: Callable[[K], Sequence[tuple[K, R]]], after: K) -> Iterator[tuple[K, R]]:
     """Yields all keys and records after the key ``after``. ``next_chunk`` returns a few at a time, so the table may change between its
     calls."""
     while chunk := next_chunk(after):

@@ -5,16 +5,13 @@ The sender waits while the pipe has ``limit`` items, as with the flow control of
 
 import asyncio
 from collections import deque
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 
 class PipeClosed(Exception):
     """The pipe is closed: there are no more items to receive, or no more can be sent."""
 
 
-class Pipe(Generic[T]):
+class Pipe[T]:
     """Iterate over the pipe to receive items until it is closed and empty."""
 
     def __init__(self, limit: int) -> None:

@@ -7,7 +7,7 @@ in the request: ``registration.service.port``.
 import re
 from collections.abc import Iterator, Sequence
 from functools import cache
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from google.protobuf import descriptor_pool, message_factory
 
@@ -37,7 +37,7 @@ _MAX_PARTS: Final = 8
 _PART: Final = re.compile(r"(\w*)(?:\[([0-9]{1,9})\])?")
 _SPELLING: Final = re.compile(r"_(ms|ns|json)$|_|(?<=^check)s$")
 
-_Path: TypeAlias = tuple[Any, ...]
+type _Path = tuple[Any, ...]
 """Descriptors of fields, from the request inwards."""
 
 

@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import re
 from collections.abc import Iterable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import grpc
 from google.protobuf.message import DecodeError
@@ -35,7 +35,6 @@ MAX_OWN_TEXT_BYTES: Final = 2 << 20
 CALL_FAILURES: Final = (aio.AioRpcError, aio.UsageError, asyncio.CancelledError)
 """The exceptions that gRPC raises for a failed call."""
 
-T = TypeVar("T")
 
 _TABLE: Final[dict[type[errors.RostraError], tuple[grpc.StatusCode, int]]] = {
     errors.BadRequest: (grpc.StatusCode.INVALID_ARGUMENT, 400),
@@ -223,7 +222,7 @@ def error_from_failure(failure: BaseException) -> BaseException:
     return errors.Unavailable("the connection to the server was closed during the call: connection reset")
 
 
-def require_decoded(response: T | None) -> T:
+def require_decoded[T](response: T | None) -> T:
     """Returns the response of a call. Raises ``Unavailable`` for None, which gRPC returns if it cannot decode the bytes."""
     if response is None:
         raise errors.Unavailable("cannot decode the response: the process at that address is not rostra, or is faulty")

@@ -3,7 +3,7 @@
 import contextlib
 import os
 import socket
-from collections.abc import Iterator
+from collections.abc import Generator
 from functools import cache
 from ipaddress import ip_address
 from typing import Final
@@ -56,7 +56,7 @@ def _descriptor(directory: str) -> int:
 
 
 @contextlib.contextmanager
-def bind_ipv4_only(address: str) -> Iterator[None]:
+def bind_ipv4_only(address: str) -> Generator[None]:
     """Keeps gRPC from also binding the IPv6 port while it binds ``0.0.0.0:PORT`` within the block.
 
     gRPC treats 0.0.0.0 as all addresses of both families. It tries IPv6 first, and uses only IPv4 if that fails, so this function occupies

@@ -37,8 +37,8 @@ async def refuse(path: str, error: Exception, context: Any) -> None:
 
 
 async def until_refused(
-    path: str, messages: AsyncGenerator[Any, None], refusal: asyncio.Future[RostraError], context: Any
-) -> AsyncGenerator[Any, None]:
+    path: str, messages: AsyncGenerator[Any], refusal: asyncio.Future[RostraError], context: Any
+) -> AsyncGenerator[Any]:
     """Yields ``messages`` until ``refusal`` gets a result. Then closes the generator as if the client had left, and aborts the call with
     that error.
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextvars import ContextVar
 from copy import copy
 from enum import Enum
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 from prometheus_client import Metric
@@ -23,7 +23,7 @@ MAX_SAMPLES: Final = 512
 MAX_SAMPLE_AGE_S: Final = 60.0
 """Quantiles are calculated from the last ``MAX_SAMPLES`` durations, but not from any that is older than ``MAX_SAMPLE_AGE_S``."""
 
-Labels: TypeAlias = tuple[tuple[str, str], ...]
+type Labels = tuple[tuple[str, str], ...]
 
 
 class MetricKind(Enum):

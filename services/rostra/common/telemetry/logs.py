@@ -14,7 +14,7 @@ import os
 import re
 import sys
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import lru_cache
@@ -178,7 +178,7 @@ class Output(logging.Handler):
 
 
 @contextmanager
-def non_blocking_log() -> Iterator[None]:
+def non_blocking_log() -> Generator[None]:
     """Writes the log from background threads within the block, and flushes it at the end. This includes standard error, which Python and
     libraries use."""
     errors = Writer("stderr", StreamSink(sys.stderr), plain_notice)
@@ -200,7 +200,7 @@ def show(text: str) -> None:
 
 
 @contextmanager
-def tapped(level: str, *, as_json: bool, notify: Callable[[], None]) -> Iterator[Tap]:
+def tapped(level: str, *, as_json: bool, notify: Callable[[], None]) -> Generator[Tap]:
     """Taps all lines that this process logs at ``level`` (a key of LEVELS) or above."""
     root = logging.getLogger("rostra")
     tap = Tap(LEVELS[level], as_json=as_json, notify=notify)

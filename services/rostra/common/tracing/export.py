@@ -9,7 +9,7 @@ import logging
 import math
 import os
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Generator, Mapping
 from contextlib import contextmanager, suppress
 from typing import Final
 
@@ -35,7 +35,7 @@ def enabling_variable(environ: Mapping[str, str]) -> str:
 
 
 @contextmanager
-def exporting(service_name: str, node: str) -> Iterator[None]:
+def exporting(service_name: str, node: str) -> Generator[None]:
     """Exports spans within the block. ``service_name`` is used unless the environment sets one."""
     if not (variable := enabling_variable(os.environ)):
         yield

@@ -9,13 +9,11 @@ import logging
 import time
 from collections.abc import Awaitable, Sequence
 from contextvars import ContextVar
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from msgspec import Struct
 
 from rostra.common.tracing.traces import log_fields, parts
-
-T = TypeVar("T")
 
 _log = logging.getLogger("rostra")
 
@@ -89,7 +87,7 @@ def start_step(service: str, name: str, trace: str) -> Step:
     return Step(trace if span is None else span.trace, span, service, name, time.perf_counter())
 
 
-async def as_step_of_each(service: str, name: str, traces: Sequence[str], work: Awaitable[T]) -> T:
+async def as_step_of_each[T](service: str, name: str, traces: Sequence[str], work: Awaitable[T]) -> T:
     """Awaits work that serves many requests together, and records it as a step of each."""
     if not is_recording():
         return await work

@@ -4,13 +4,13 @@ This module uses only the standard library, because ``rostra watch`` imports it.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
 from rostra.common.text.typed_text import as_written
 from rostra.errors import BadRequest
 
-Query: TypeAlias = tuple[str, Mapping[str, str | Sequence[str]]]
+type Query = tuple[str, Mapping[str, str | Sequence[str]]]
 """The path and the parameters of a blocking query."""
 
 

@@ -46,7 +46,7 @@ class Candidate(Struct, frozen=True):
         return self.ip.max_prefixlen - self.ip.network.prefixlen
 
 
-Candidates = tuple[Candidate, ...]
+type Candidates = tuple[Candidate, ...]
 
 _RFCS: Final[Mapping[str, Sequence[str]]] = {
     "919": ("255.255.255.255/32",),

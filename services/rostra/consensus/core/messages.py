@@ -133,4 +133,6 @@ class ReadIndexReply(Header, frozen=True, tag=True):
     index: int
 
 
-Message = VoteRequest | VoteResponse | AppendRequest | AppendResponse | SnapshotInstalled | TimeoutNow | ReadIndexQuery | ReadIndexReply
+type Message = (
+    VoteRequest | VoteResponse | AppendRequest | AppendResponse | SnapshotInstalled | TimeoutNow | ReadIndexQuery | ReadIndexReply
+)

@@ -1,9 +1,6 @@
 """Calculations with majorities: the value that a quorum has reached."""
 
 from collections.abc import Iterable
-from typing import TypeVar
-
-Value = TypeVar("Value", int, float)
 
 
 def majority(voters: int) -> int:
@@ -11,7 +8,7 @@ def majority(voters: int) -> int:
     return voters // 2 + 1
 
 
-def quorum_value(values: Iterable[Value]) -> Value:
+def quorum_value[Value: (int, float)](values: Iterable[Value]) -> Value:
     """Returns the greatest value that at least a quorum has reached. ``values`` has one value for each voter, and is not empty."""
     ordered = sorted(values, reverse=True)
     return ordered[len(ordered) // 2]

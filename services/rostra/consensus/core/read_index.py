@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from rostra.consensus.core.model import PeerId
 
-ReadContext = tuple[PeerId | None, int]
+type ReadContext = tuple[PeerId | None, int]
 """The server that requested the read (None for this server), and its number for the read."""
 
 

@@ -13,15 +13,13 @@ All keys share a prefix. Every server watches the range from ``cluster`` to ``sn
 values are JSON, so that an administrator can read them with ``etcdctl``.
 """
 
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
 from rostra.consensus.core.model import Entry
 from rostra.errors import Conflict
 from rostra.etcd import wire_pb2
-
-Record = TypeVar("Record")
 
 NONCE_BYTES: Final = 12
 PART_BYTES: Final = 512 * 1024
@@ -143,7 +141,7 @@ def decode_batch(kv: wire_pb2.KeyValue) -> Batch:
         raise _unreadable(kv.key, error) from None
 
 
-def decode_record(kv: wire_pb2.KeyValue, kind: type[Record]) -> Record:
+def decode_record[Record](kv: wire_pb2.KeyValue, kind: type[Record]) -> Record:
     """Decodes the JSON value of any other key. Raises ``Conflict`` if rostra did not write the value."""
     try:
         return msgspec.json.decode(kv.value, type=kind)

@@ -4,7 +4,7 @@ import asyncio
 import logging
 import weakref
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from google.protobuf.message import Message
 from grpc import aio
@@ -17,8 +17,6 @@ from rostra.etcd import wire_pb2
 
 log = logging.getLogger("rostra.consensus")
 
-Request = TypeVar("Request", bound=Message)
-Response = TypeVar("Response", bound=Message)
 
 HAS_LEADER: Final = ("hasleader", "true")
 """Metadata that makes a member without an etcd leader reject calls immediately. Otherwise such a member keeps watches and keep-alives open
@@ -55,7 +53,9 @@ class Member:
             task.cancel()
         await asyncio.gather(*(channel.close() for channel in (self._channel, *self._old_channels)))
 
-    async def send(self, method: Method[Request, Response], request: Request, timeout_s: float, token: str) -> Response:
+    async def send[Request: Message, Response: Message](
+        self, method: Method[Request, Response], request: Request, timeout_s: float, token: str
+    ) -> Response:
         """Sends the request and returns the response. Raises ``Failure`` on an error or a timeout."""
         call = self._call(method)(request, metadata=_metadata(token), timeout=timeout_s)
         try:

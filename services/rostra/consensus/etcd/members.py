@@ -9,7 +9,7 @@ import math
 import random
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from google.protobuf.message import Message
 from grpc import aio
@@ -32,9 +32,7 @@ BYTES_PER_S: Final = 2 << 20
 """A large request gets extra time before failover, at this rate. Duplicates of it would only slow etcd down further."""
 STATUS_TIMEOUT_S: Final = 1.0
 
-Request = TypeVar("Request", bound=Message)
-Response = TypeVar("Response", bound=Message)
-Send = Callable[[Member, float, str], Awaitable[Response]]
+type Send[Response: Message] = Callable[[Member, float, str], Awaitable[Response]]
 """Sends a request to the member once: with a timeout in seconds, and a token."""
 
 
@@ -137,13 +135,17 @@ class Members:
                 self.refusal = str(failure.error())
             raise failure.error() if failure.is_final else Unavailable(f"{endpoint} is not responding: {failure}") from None
 
-    async def _request(self, method: Method[Request, Response], request: Request, within_s: float) -> Response:
+    async def _request[Request: Message, Response: Message](
+        self, method: Method[Request, Response], request: Request, within_s: float
+    ) -> Response:
         failover_s = FAILOVER_S + request.ByteSize() / BYTES_PER_S
         return await self._send_with_retries(
             partial(_send_request, method, request), within_s, changes=method.changes, failover_s=failover_s
         )
 
-    async def _request_keys(self, method: Method[Request, Response], request: Request, within_s: float) -> Response:
+    async def _request_keys[Request: Message, Response: Message](
+        self, method: Method[Request, Response], request: Request, within_s: float
+    ) -> Response:
         """Sends a key request, and updates ``is_stuck`` and ``refusal``. Key requests need the login, so only they show whether this server
         can use etcd."""
         responses = self._key_responses
@@ -160,7 +162,9 @@ class Members:
         self._key_responses, self.is_stuck = self._key_responses + 1, False
         return response
 
-    async def _send_with_retries(self, send: Send[Response], within_s: float, *, changes: bool, failover_s: float = FAILOVER_S) -> Response:
+    async def _send_with_retries[Response: Message](
+        self, send: Send[Response], within_s: float, *, changes: bool, failover_s: float = FAILOVER_S
+    ) -> Response:
         """Returns the first successful response. The next attempt starts when one fails, or has no response for ``failover_s``. ``changes``
         is whether the request modifies etcd."""
         clock = asyncio.get_running_loop().time
@@ -196,7 +200,7 @@ class Members:
                 task.cancel()
             await asyncio.gather(*running, return_exceptions=True)
 
-    async def _attempt(self, send: Send[Response], member: Member, timeout_s: float) -> Response:
+    async def _attempt[Response: Message](self, send: Send[Response], member: Member, timeout_s: float) -> Response:
         """Makes one attempt. If the member fails, the next attempt goes to another member."""
         try:
             response = await self._send_authenticated(send, member, timeout_s)
@@ -210,7 +214,7 @@ class Members:
         member.record_response()
         return response
 
-    async def _send_authenticated(self, send: Send[Response], member: Member, timeout_s: float) -> Response:
+    async def _send_authenticated[Response: Message](self, send: Send[Response], member: Member, timeout_s: float) -> Response:
         """Sends the request. If etcd rejects the token, logs in and sends the request again."""
         token = self._login.token
         try:
@@ -236,7 +240,9 @@ def _failure(task: asyncio.Task[Any]) -> Failure:
     return error
 
 
-async def _send_request(method: Method[Request, Response], request: Request, member: Member, timeout_s: float, token: str) -> Response:
+async def _send_request[Request: Message, Response: Message](
+    method: Method[Request, Response], request: Request, member: Member, timeout_s: float, token: str
+) -> Response:
     return await member.send(method, request, timeout_s, token)
 
 

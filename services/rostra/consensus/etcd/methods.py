@@ -1,18 +1,15 @@
 """The methods of etcd's API that this package calls, and short forms of its requests (https://etcd.io/docs/v3.5/learning/api/)."""
 
 from collections.abc import Sequence
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from google.protobuf.message import Message
 from msgspec import Struct
 
 from rostra.etcd import wire_pb2
 
-Request = TypeVar("Request", bound=Message)
-Response = TypeVar("Response", bound=Message)
 
-
-class Method(Struct, Generic[Request, Response], frozen=True):
+class Method[Request: Message, Response: Message](Struct, frozen=True):
     """One gRPC method of etcd. ``changes`` is true if it modifies etcd, so that a lost response leaves the outcome unknown."""
 
     path: str

@@ -4,15 +4,13 @@ member hangs."""
 import asyncio
 from collections.abc import Awaitable
 from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from grpc import aio
 
 from rostra.consensus.etcd.failures import Compacted, Failure
 from rostra.errors import RostraError, Unavailable
 from rostra.etcd import wire_pb2
-
-Result = TypeVar("Result")
 
 
 class Watch:
@@ -44,7 +42,7 @@ class Watch:
         if self._step is not None and not self._step.expired():
             self._step.reschedule(0)
 
-    async def _wait_for(self, step: Awaitable[Result]) -> Result:
+    async def _wait_for[Result](self, step: Awaitable[Result]) -> Result:
         """Awaits one operation on the stream, and raises ``Unavailable`` if ``give_up`` is called.
 
         Cancelling the gRPC call is not enough: a write blocks forever on a connection whose peer never responded, and a read fails as if

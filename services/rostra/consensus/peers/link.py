@@ -11,7 +11,7 @@ from grpc import aio
 from prometheus_client import Counter
 
 from rostra.common.loop.stream_tasks import StreamTasks
-from rostra.common.role_clients.streams import BidiStream, Request, Response
+from rostra.common.role_clients.streams import BidiStream
 from rostra.common.rpc.status import error_from_detail
 from rostra.consensus.core.messages import Message
 from rostra.consensus.core.model import PeerId
@@ -43,7 +43,7 @@ class PeerAccess(Protocol):
     def pause_s(self, failures: int) -> float: ...
 
 
-class PeerStream(BidiStream[Request, Response]):
+class PeerStream[Request, Response](BidiStream[Request, Response]):
     """A stream to one server. Opening it fails if a different node responds at the address."""
 
     def __init__(self, peer: PeerId, method: Any, *opening: Request) -> None:

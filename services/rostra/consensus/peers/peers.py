@@ -10,7 +10,7 @@ that the caller is a server.
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from grpc import aio
 
@@ -47,8 +47,6 @@ MAX_LINKS: Final = 64
 """Limits the number of links. Raft responds to every message, also from former or future members and from made-up IDs, and each such sender
 needs a link. Once there are this many, new links are opened only to members of the Raft configuration, and to at most this many servers
 that gossip shows."""
-
-T = TypeVar("T")
 
 
 class AddressBook:
@@ -282,7 +280,7 @@ class Peers:
         return float(min(longest, shortest * 2 ** min(failures, 16)) * self.rng.uniform(0.5, 1.0))
 
 
-async def _await_rpc(call: Awaitable[T]) -> T:
+async def _await_rpc[T](call: Awaitable[T]) -> T:
     try:
         return require_decoded(await call)
     except aio.AioRpcError as error:

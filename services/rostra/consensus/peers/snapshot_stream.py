@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import zlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from typing import Final
 
 from rostra.common.role_clients.streams import BidiStream
@@ -46,7 +46,7 @@ class SnapshotStream(BidiStream[raft_pb2.InstallSnapshotRequest, raft_pb2.Instal
 
 
 @contextlib.asynccontextmanager
-async def _time_limit() -> AsyncIterator[None]:
+async def _time_limit() -> AsyncGenerator[None]:
     try:
         async with asyncio.timeout(SNAPSHOT_TIMEOUT_S):
             yield

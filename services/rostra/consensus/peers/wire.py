@@ -2,7 +2,7 @@
 grant* is a lease that the leader gives to a follower for serving reads."""
 
 from collections.abc import Callable, Sequence
-from typing import Final, TypeAlias, assert_never
+from typing import Final, assert_never
 
 from rostra.consensus.core import messages
 from rostra.consensus.core.configuration import check_configuration
@@ -90,7 +90,7 @@ def size_of(message: Message) -> int:
 # The protobuf contract and the store use the same numbers: no-op 1, command 2, configuration 3.
 _KIND: Final = {int(kind): raft_pb2.EntryKind.ValueType(kind) for kind in EntryKind}
 
-Head: TypeAlias = tuple[str, PeerId, PeerId, int]
+type Head = tuple[str, PeerId, PeerId, int]
 """The fields that every message starts with: cluster ID, sender, receiver and term."""
 
 

@@ -53,7 +53,7 @@ class SnapshotWanted(Struct, frozen=True):
     minimum_index: int
 
 
-Delivery = Restore | Entries | SnapshotWanted
+type Delivery = Restore | Entries | SnapshotWanted
 
 
 class Host(Protocol):

@@ -8,14 +8,13 @@ in time.
 import asyncio
 from collections import deque
 from collections.abc import Callable
-from typing import TypeAlias
 
 from msgspec import Struct, field
 
 from rostra.common.model.consensus import Committed
 from rostra.errors import NotLeader, RostraError, UnknownOutcome
 
-CheckCommand: TypeAlias = Callable[[bytes], None]
+type CheckCommand = Callable[[bytes], None]
 """Raises ``BadRequest`` for bytes from outside the process that the state machine could not apply."""
 
 
@@ -23,7 +22,7 @@ def accept_any(data: bytes) -> None:
     """Accepts every command, for a state machine that can apply all of them."""
 
 
-Outcome = Committed | RostraError
+type Outcome = Committed | RostraError
 """An error means that the command will never be committed, unless it is ``UnknownOutcome``."""
 
 

@@ -2,14 +2,12 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, Coroutine
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from rostra.common.loop.stream_tasks import StreamTasks
 
-T = TypeVar("T")
 
-
-class Responses(Generic[T]):
+class Responses[T]:
     """The responses of one stream, with at most ``limit`` requests in progress.
 
     Each call of ``reserve`` must be matched by one response, either from ``respond`` or from a job that is passed to ``start``.
@@ -35,7 +33,7 @@ class Responses(Generic[T]):
         for _ in range(requests):
             self._slots.release()
 
-    async def stream(self, read_requests: Coroutine[Any, Any, None]) -> AsyncGenerator[T, None]:
+    async def stream(self, read_requests: Coroutine[Any, Any, None]) -> AsyncGenerator[T]:
         """Runs ``read_requests``, which reads the requests, and yields the responses. Stops when it has returned and every request has its
         response."""
         async with self._tasks:

@@ -9,7 +9,7 @@ for long enough. The module is pure: the caller passes the time.
 import math
 from collections import deque
 from collections.abc import Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -73,7 +73,7 @@ separate trouble ``unreachable`` is reported too."""
 BACKLOG: Final = StallKind("the server's catalog is lagging behind the Raft log", stall_s=math.inf, trouble_s=math.inf)
 """The catalog is advancing, so this is not a stall. It only makes the server a worse successor to the leader."""
 
-Awaited: TypeAlias = Mapping[StallKind, object]
+type Awaited = Mapping[StallKind, object]
 """The progress marker of each kind of pending work. Causes are listed before their consequences."""
 
 

@@ -11,7 +11,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 from rostra.common.loop.beats import next_beat
 from rostra.common.telemetry import troubles
@@ -28,7 +28,7 @@ TROUBLE: Final = "not_applying"
 STATUS_TIMEOUT_S: Final = 1.0
 """Timeout of a status request to another server."""
 
-Status: TypeAlias = consensus_pb2.ConsensusServiceGetStatusResponse
+type Status = consensus_pb2.ConsensusServiceGetStatusResponse
 
 
 class Succession:

@@ -2,12 +2,9 @@
 
 import asyncio
 from collections.abc import AsyncIterator
-from typing import Generic, TypeVar
-
-Value = TypeVar("Value")
 
 
-class Watched(Generic[Value]):
+class Watched[Value]:
     """Holds the newest value. It may only be set from the event loop."""
 
     def __init__(self, value: Value) -> None:

@@ -11,7 +11,7 @@ The *mark* is LMDB's record of the journal's generation and size. The *reserve* 
 
 import contextlib
 import random
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Sequence
 from itertools import takewhile
 from pathlib import Path
 from typing import Final
@@ -143,7 +143,7 @@ class DiskStore:
         self._pending, self._pending_room, self._recent = [], 0, (0, [])
 
     @contextlib.contextmanager
-    def _noting_failure(self) -> Iterator[None]:
+    def _noting_failure(self) -> Generator[None]:
         try:
             yield
         except StorageFailed:

@@ -25,7 +25,7 @@ import struct
 import threading
 import uuid
 import zlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -240,7 +240,7 @@ class LmdbStore:
                 self._file.environment.reader_check()  # clears killed readers, which would keep LMDB from reusing any page
 
     @contextlib.contextmanager
-    def _writing(self) -> Iterator[None]:
+    def _writing(self) -> Generator[None]:
         before = self._base_index, self._deleted_to
         try:
             yield

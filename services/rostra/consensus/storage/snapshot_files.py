@@ -3,15 +3,11 @@
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import Future
-from typing import TypeVar, TypeVarTuple
 
 from rostra.common.files.disk_threads import DiskThreads
 from rostra.consensus.core.model import SnapshotMeta
 from rostra.consensus.storage.snapshots import SnapshotStore, SnapshotWriter
 from rostra.consensus.storage.storage import StorageDamaged, StorageFull
-
-Values = TypeVarTuple("Values")
-Result = TypeVar("Result")
 
 
 class SnapshotFiles:
@@ -75,7 +71,7 @@ class SnapshotFiles:
         """Stops the thread after its last operation. Does not wait for it."""
         self._thread.shutdown(wait=False)
 
-    async def _open(self, call: Callable[[*Values], SnapshotWriter], *values: *Values) -> SnapshotWriter:
+    async def _open[*Values](self, call: Callable[[*Values], SnapshotWriter], *values: *Values) -> SnapshotWriter:
         """Opens a writer in the thread. If the caller is cancelled meanwhile, the file is closed again."""
         opening = self._thread.submit(lambda: self._run(call, *values))
         try:
@@ -86,16 +82,16 @@ class SnapshotFiles:
         except OSError as error:
             raise _full(error) from error
 
-    async def _write(self, call: Callable[[*Values], Result], *values: *Values) -> Result:
+    async def _write[*Values, Result](self, call: Callable[[*Values], Result], *values: *Values) -> Result:
         try:
             return await self._in_thread(call, *values)
         except OSError as error:
             raise _full(error) from error
 
-    async def _in_thread(self, call: Callable[[*Values], Result], *values: *Values) -> Result:
+    async def _in_thread[*Values, Result](self, call: Callable[[*Values], Result], *values: *Values) -> Result:
         return await asyncio.get_running_loop().run_in_executor(self._thread, lambda: self._run(call, *values))
 
-    def _run(self, call: Callable[[*Values], Result], *values: *Values) -> Result:
+    def _run[*Values, Result](self, call: Callable[[*Values], Result], *values: *Values) -> Result:
         self.running = object()
         try:
             return call(*values)

@@ -8,14 +8,14 @@ import heapq
 import random
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.dns.core.records import with_ttl_of
 
-Distance: TypeAlias = Callable[[str], float]
+type Distance = Callable[[str], float]
 """Returns the round-trip time to a node in seconds, by the node's name; infinite if it is unknown."""
 
 _MAX_FULL_SHUFFLE: Final = 32

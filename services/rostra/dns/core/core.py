@@ -14,7 +14,7 @@ encode it within the size that the client accepts.
 import random
 from collections.abc import Callable
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -64,11 +64,11 @@ class RemoteTargets(Struct, frozen=True):
     answer: Answer
 
 
-Outcome: TypeAlias = bytes | MissingView | MissingQuery | OutsideName | OtherDatacenter | RemoteTargets | None
+type Outcome = bytes | MissingView | MissingQuery | OutsideName | OtherDatacenter | RemoteTargets | None
 """The response, or what has to happen first: read views, execute a prepared query, or query a recursor or another datacenter. None means
 that the message is dropped without a response."""
 
-_Key: TypeAlias = bytes | tuple[bytes, bool, bool, bool]
+type _Key = bytes | tuple[bytes, bool, bool, bool]
 """A message without its ID. Unless it is a plain UDP query, the key is a tuple that adds the other inputs of the response: TCP, recursion,
 and whether there is no leader. They are not appended as bytes, because the cache is read before the message is parsed, so a client could
 forge such a suffix."""

@@ -7,7 +7,7 @@ nothing about existence; ``answers`` looks that up. Labels are in lower case. A 
 
 from collections.abc import Callable, Mapping
 from ipaddress import IPv4Address, IPv6Address
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -59,7 +59,7 @@ class QueryName(Struct, frozen=True):
     query: str
 
 
-Form: TypeAlias = Apex | NameServer | EmptyName | NodeName | ServiceName | AddressName | QueryName | UnknownName
+type Form = Apex | NameServer | EmptyName | NodeName | ServiceName | AddressName | QueryName | UnknownName
 
 _NOT_SERVED: Final = ("connect", "ingress", "virtual", "peer", "ns", "ap", "sg")
 _EMPTY: Final = EmptyName()

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from types import MappingProxyType
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from rostra.common.model.catalog import ServiceInstance
 
@@ -24,7 +24,7 @@ class PreparedQueryResult:
     cache: dict[object, Any] = field(default_factory=dict, compare=False)
 
 
-PreparedQueryResults: TypeAlias = Mapping[str, PreparedQueryResult | None]
+type PreparedQueryResults = Mapping[str, PreparedQueryResult | None]
 """The results by the query name in the DNS question. None means that there is no such query."""
 
 NO_QUERIES: Final[PreparedQueryResults] = MappingProxyType({})

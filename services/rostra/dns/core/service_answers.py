@@ -7,7 +7,7 @@ that reproduce Consul's deviations from the RFCs.
 
 import random
 from collections.abc import Callable, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -22,7 +22,7 @@ from rostra.dns.core.wire import RRType
 from rostra.dns.core.zone import ExclusionReason, InstanceRecords
 from rostra.views.view import View
 
-Render: TypeAlias = Callable[[Entry], InstanceRecords]
+type Render = Callable[[Entry], InstanceRecords]
 """Converts an entry of a service's view to its DNS records: ``Zone.instance`` or ``Zone.without_srv``."""
 
 _SERVED_TYPES: Final = (RRType.A, RRType.AAAA, RRType.ANY, RRType.SRV)

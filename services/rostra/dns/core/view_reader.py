@@ -1,7 +1,7 @@
 """Reads the views for one answer, and records the dependencies of that answer, so that it can be cached."""
 
 from collections.abc import Callable, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -12,7 +12,7 @@ from rostra.dns.core.wire import Request
 from rostra.dns.core.zone import Zone
 from rostra.views.view import View
 
-GetView: TypeAlias = Callable[[Topic], View | None]
+type GetView = Callable[[Topic], View | None]
 """Returns the current view of a topic, or None if it has to be read first. For a node, it may return the view of the node list."""
 
 SERVERS: Final = Topic(TopicKind.SERVICE, CONSUL_SERVICE)
@@ -64,7 +64,7 @@ def _node_entry(view: View, node: Topic) -> Entry | None:
     return view.get(NODE_ENTRY_KEY if view.topic.kind is node.kind else node.name)
 
 
-Dependency: TypeAlias = ViewDependency | NodeDependency
+type Dependency = ViewDependency | NodeDependency
 
 
 class ViewReader:

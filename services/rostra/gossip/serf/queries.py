@@ -7,7 +7,7 @@ It deduplicates received queries, and matches responses to this member's own que
 import math
 import random
 from collections.abc import Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct, field
 
@@ -28,7 +28,7 @@ _RECORD_BYTES: Final = 100
 
 _OPEN_MAX: Final = 1024
 
-QueryKey: TypeAlias = tuple[int, int]
+type QueryKey = tuple[int, int]
 """The Lamport time and the ID of a query, which identify it together."""
 
 
@@ -68,7 +68,7 @@ class QueryClosed(Struct, frozen=True):
     key: QueryKey
 
 
-QueryEvent: TypeAlias = QueryAcked | QueryResponded | QueryClosed
+type QueryEvent = QueryAcked | QueryResponded | QueryClosed
 
 
 class _OpenQuery(Struct):

@@ -2,7 +2,7 @@
 (docs/design/gossip-wire.md, section 12.6)."""
 
 from collections.abc import Collection, Hashable, Iterator
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from rostra.gossip.serf.lamport import LamportClock
 from rostra.gossip.wire.errors import Reason, WireError
@@ -10,16 +10,14 @@ from rostra.gossip.wire.errors import Reason, WireError
 RING_SLOTS: Final = 512
 BYTES_MAX: Final = 8 * 1024 * 1024
 
-Identity = TypeVar("Identity", bound=Hashable)
 
-
-class _Slot(NamedTuple, Generic[Identity]):
+class _Slot[Identity: Hashable](NamedTuple):
     ltime: int
     seen: dict[Identity, int]
     """Each identity with its size in bytes."""
 
 
-class Ring(Generic[Identity]):
+class Ring[Identity: Hashable]:
     """The identities seen in the last ``RING_SLOTS`` Lamport times. At ``BYTES_MAX`` in total, the oldest Lamport time is removed first."""
 
     def __init__(self) -> None:

@@ -13,7 +13,7 @@ that claims this member's name starts a vote of the pool.
 import random
 from collections import Counter
 from collections.abc import Mapping
-from typing import Final, TypeAlias, assert_never
+from typing import Final, assert_never
 
 from msgspec import Struct
 
@@ -77,9 +77,7 @@ class NameLost(Struct, frozen=True):
     responses: int
 
 
-SerfEvent: TypeAlias = (
-    MemberChange | UserEvent | QueryEvent | KeyChangeRequested | KeysChanged | NameLost | NodeSuspected | Refuted | NameClaimed
-)
+type SerfEvent = MemberChange | UserEvent | QueryEvent | KeyChangeRequested | KeysChanged | NameLost | NodeSuspected | Refuted | NameClaimed
 
 
 class SerfLayer:

@@ -6,13 +6,13 @@ members without rostra's tags (plain Serf agents). They are harmless: only membe
 
 import ipaddress
 from collections.abc import Callable, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from rostra.gossip.swim.membership import Admit
 from rostra.gossip.wire.address import Address
 from rostra.gossip.wire.tags import decode_tags
 
-Networks: TypeAlias = Callable[[bytes], bool]
+type Networks = Callable[[bytes], bool]
 """Returns whether an IP address (4 or 16 bytes, as on the wire) is in one of the networks."""
 
 

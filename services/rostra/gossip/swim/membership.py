@@ -14,7 +14,7 @@ import math
 import random
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from typing import Final, NamedTuple, TypeAlias, assert_never
+from typing import Final, NamedTuple, assert_never
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -105,9 +105,9 @@ class NameClaimed(Struct, frozen=True):
     address: Address
 
 
-NodeEvent: TypeAlias = NodeJoined | NodeUpdated | NodeSuspected | NodeGone | Refuted | NameClaimed
+type NodeEvent = NodeJoined | NodeUpdated | NodeSuspected | NodeGone | Refuted | NameClaimed
 
-Admit: TypeAlias = Callable[[str, Address, bytes], str]
+type Admit = Callable[[str, Address, bytes], str]
 """Returns why a member with this name, address and meta is not accepted, or an empty string if it is accepted."""
 
 
@@ -115,7 +115,7 @@ def admit_all(name: str, address: Address, meta: bytes) -> str:
     return ""
 
 
-SameNode: TypeAlias = Callable[[bytes, bytes], bool]
+type SameNode = Callable[[bytes, bytes], bool]
 """Returns whether two metas belong to the same node, regardless of its address."""
 
 

@@ -6,7 +6,7 @@ a member is the highest protocol version that it supports."""
 import math
 import random
 from collections.abc import Callable, Sequence
-from typing import Final, NamedTuple, TypeAlias, TypedDict
+from typing import Final, NamedTuple, TypedDict
 
 from msgspec import Struct, field
 
@@ -39,7 +39,7 @@ class PingStream(NamedTuple):
     ping: Ping
 
 
-ProbeOutput: TypeAlias = Send | PingStream
+type ProbeOutput = Send | PingStream
 
 
 class Acked(NamedTuple):

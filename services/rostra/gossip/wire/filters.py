@@ -1,7 +1,6 @@
 """Query filters (gossip-wire section 12): select the members that respond, by name or by the value of a tag."""
 
 from collections.abc import Sequence
-from typing import TypeAlias
 
 import msgspec
 
@@ -23,7 +22,7 @@ class TagFilter(msgspec.Struct, frozen=True):
     expression: str
 
 
-Filter: TypeAlias = NodeFilter | TagFilter
+type Filter = NodeFilter | TagFilter
 
 
 def encode_filters(filters: Sequence[Filter]) -> tuple[bytes, ...]:

@@ -4,7 +4,7 @@ TCP, and a *row* is one member in it. A member's *meta* holds its encoded tags, 
 
 import enum
 from collections.abc import Collection
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
@@ -138,8 +138,8 @@ class PushPull(msgspec.Struct, frozen=True, kw_only=True):
     user_state: bytes
 
 
-PacketMessage: TypeAlias = Ping | IndirectPing | Ack | Nack | Suspect | Dead | Alive | User
-StreamMessage: TypeAlias = Ping | Ack | User | PushPull | Err
+type PacketMessage = Ping | IndirectPing | Ack | Nack | Suspect | Dead | Alive | User
+type StreamMessage = Ping | Ack | User | PushPull | Err
 
 
 class Compressed(msgspec.Struct, frozen=True, kw_only=True):

@@ -6,12 +6,10 @@ When writing, the keys are in alphabetical order, as real peers send them.
 
 import math
 from collections.abc import Callable
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from rostra.gossip.wire import limits, msgpack
 from rostra.gossip.wire.errors import Reason, WireError
-
-T = TypeVar("T")
 
 
 class Field(NamedTuple):
@@ -24,7 +22,7 @@ class Field(NamedTuple):
     omit_empty: bool = False
 
 
-class Record(Generic[T]):
+class Record[T]:
     """Converts between a struct and its map. ``fields`` lists the attributes of the struct in their order."""
 
     def __init__(self, make: Callable[..., T], /, **fields: Field) -> None:
@@ -119,7 +117,7 @@ def name(value: object) -> str:
         raise WireError(Reason.BAD_NAME, "not UTF-8") from None
 
 
-def array_of(read: Callable[[object], T]) -> Callable[[object], tuple[T, ...]]:
+def array_of[T](read: Callable[[object], T]) -> Callable[[object], tuple[T, ...]]:
     def read_all(value: object) -> tuple[T, ...]:
         if value is None:
             return ()

@@ -5,7 +5,7 @@ that yield the cost of each step, so that the caller can pause between steps."""
 
 import enum
 from collections.abc import Collection, Mapping
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
@@ -149,8 +149,8 @@ class SerfState(msgspec.Struct, frozen=True, kw_only=True):
     query_ltime: int
 
 
-SerfMessage: TypeAlias = JoinIntent | LeaveIntent | UserEvent | Query | QueryResponse | Relay
-QueryPayload: TypeAlias = KeyRequest | KeyResponse | ConflictResponse
+type SerfMessage = JoinIntent | LeaveIntent | UserEvent | Query | QueryResponse | Relay
+type QueryPayload = KeyRequest | KeyResponse | ConflictResponse
 
 _LTIME: Final = Field("LTime", uint64)
 _ID: Final = Field("ID", uint32)

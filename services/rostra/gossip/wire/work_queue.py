@@ -9,11 +9,9 @@ that the same seed replays the same steps.
 import math
 from collections import deque
 from collections.abc import Generator, Iterator
-from typing import Final, NamedTuple, TypeAlias, TypeVar
+from typing import Final, NamedTuple
 
-T = TypeVar("T")
-
-CooperativeTask: TypeAlias = Generator[int, float, T]
+type CooperativeTask[T] = Generator[int, float, T]
 """Yields the cost of each step: roughly microseconds on a machine of 2020."""
 
 GROUP: Final = 64

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import os
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from typing import Final
 
 from grpc import aio
@@ -50,7 +50,7 @@ class GrpcCheck:
         return passing(f"gRPC check {self._target}: success")
 
     @contextlib.asynccontextmanager
-    async def _channel(self) -> AsyncIterator[aio.Channel]:
+    async def _channel(self) -> AsyncGenerator[aio.Channel]:
         host, port = split_address(self._address)
         authority = ("grpc.default_authority", self._server_name or host_port(host, port))
         async with (

@@ -8,7 +8,7 @@ single connection.
 import asyncio
 import contextlib
 import socket
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from typing import Final
 
 from rostra.common.system import temporary_socket
@@ -18,7 +18,7 @@ CHUNK: Final = 65_536
 
 
 @contextlib.asynccontextmanager
-async def tunnel(remote: Streams) -> AsyncIterator[str]:
+async def tunnel(remote: Streams) -> AsyncGenerator[str]:
     """Provides the gRPC target that leads to ``remote``. Closes ``remote`` at the end."""
     with temporary_socket(socket.SOCK_STREAM) as listener:
         listener.setblocking(False)

@@ -27,7 +27,7 @@ _NO_SURROUNDINGS: Final = Surroundings()
 _SIGNALS: Final = {"HUP": 1, "INT": 2, "QUIT": 3, "KILL": 9, "USR1": 10, "USR2": 12, "TERM": 15, "WINCH": 28, "PWR": 30, "RTMIN+3": 37}
 """Numbers on Linux, where the containers run, whatever the agent's system is."""
 
-_Instance = tuple[Service, list[Check]]
+type _Instance = tuple[Service, list[Check]]
 
 
 def group_of(container: Container, rules: Rules, signals: Collection[str] = (), surroundings: Surroundings = _NO_SURROUNDINGS) -> Group:

@@ -43,7 +43,7 @@ _SECRET: Final = re.compile(r"PASS|PWD|SECRET|TOKEN|KEY|CREDENTIAL")
 _ROUTE: Final = re.compile(r"traefik\.\w+\.(routers|services)\.", re.IGNORECASE)
 _FALSE: Final = frozenset({"", "false", "0", "no", "off"})
 
-Port = tuple[int, str]
+type Port = tuple[int, str]
 """The number within the container, and the protocol."""
 
 

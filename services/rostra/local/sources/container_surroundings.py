@@ -1,7 +1,7 @@
 """Queries the container engine for the objects that a container's inspection only refers to: its image, its network, and the container
 whose network it shares."""
 
-from typing import Final, TypeVar
+from typing import Final
 from urllib.parse import quote
 
 import msgspec
@@ -10,8 +10,6 @@ from rostra.common.net.http_exchange import Tail
 from rostra.local.checks.docker_engine import DockerEngine
 from rostra.local.sources.container_responses import ALIVE, Container, Image, NetworkDetails, Surroundings
 from rostra.local.sources.container_routes import Routes
-
-Response = TypeVar("Response")
 
 MAX_BYTES: Final = 1 << 20
 MAX_NETWORK_CHAIN: Final = 4
@@ -46,7 +44,7 @@ async def surroundings_of(container: Container, engine: DockerEngine) -> Surroun
     )
 
 
-async def _get(engine: DockerEngine, path: str, kind: type[Response]) -> Response | None:
+async def _get[Response](engine: DockerEngine, path: str, kind: type[Response]) -> Response | None:
     """Returns the decoded response. Returns None if the object is gone, or if a proxy in front of the socket permits only requests about
     containers."""
     tail = Tail(MAX_BYTES)

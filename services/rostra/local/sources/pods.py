@@ -7,7 +7,7 @@ import asyncio
 import logging
 import random
 from collections.abc import Callable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from rostra.common.kubernetes.api import Api, Expired
 from rostra.errors import Unavailable
@@ -16,7 +16,6 @@ from rostra.local.sources.feed import Receiver
 
 log = logging.getLogger("rostra.local")
 
-Item = TypeVar("Item", KubeService, Slice)
 
 SELECTOR: Final = {"labelSelector": "rostra-sync=true"}
 SERVICES: Final = "/api/v1/services"
@@ -68,7 +67,7 @@ class Pods:
         except* Expired:
             pass
 
-    async def _keep_watching(self, copy: _ResourceCache[Item]) -> None:
+    async def _keep_watching[Item: (KubeService, Slice)](self, copy: _ResourceCache[Item]) -> None:
         loop = asyncio.get_running_loop()
         while True:
             earliest = loop.time() + PAUSE_MIN_S
@@ -79,7 +78,7 @@ class Pods:
                 self._pause_s = PAUSE_MIN_S
 
 
-class _ResourceCache(Generic[Item]):
+class _ResourceCache[Item: (KubeService, Slice)]:
     """The objects of one kind. ``reduce`` returns what to keep of an object, or None. ``changed`` is called if a watch changes that."""
 
     def __init__(self, api: Api, path: str, kind: type[Item], reduce: Callable[[Item], Item | None], changed: Callable[[], None]) -> None:

@@ -10,7 +10,7 @@ import json
 import logging
 import sys
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 from urllib.parse import urlencode
 
 from prometheus_client import Counter, Gauge
@@ -38,7 +38,7 @@ RUNS: Final = Counter("rostra_watch_handler_runs", "Watch handler runs, by outco
 QUERY_FAILURES: Final = Counter("rostra_watch_query_failures", "Failed watch queries, which are retried", ["type"])
 RUNNING: Final = Gauge("rostra_watch_running_handlers", "Watch handlers currently running")
 
-Connect: TypeAlias = Callable[[], Awaitable[Streams]]
+type Connect = Callable[[], Awaitable[Streams]]
 
 
 class Watches(Part):

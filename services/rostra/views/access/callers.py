@@ -14,7 +14,7 @@ import time
 from collections.abc import Awaitable, Callable, Container, Mapping, Sequence
 from functools import partial
 from operator import attrgetter
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from msgspec.structs import replace
 
@@ -28,8 +28,6 @@ from rostra.common.model.topics import Topic, TopicKind
 from rostra.common.rpc.caller import TOKEN
 from rostra.errors import BadRequest, NotServed, PermissionDenied, Timeout, Unavailable, UnknownToken
 from rostra.views.subscriptions.subscription import EVERYTHING
-
-T = TypeVar("T")
 
 MAX_TOKENS: Final = 1024
 """Maximum number of tokens that are remembered while access control is off, unless reads are waiting with them. The oldest is forgotten
@@ -352,7 +350,7 @@ class Callers:
             await self._cache_permissions(secret, grants)
         return found
 
-    async def while_current(self, secret: str, work: Callable[[TokenPermissions], Awaitable[T]]) -> T:
+    async def while_current[T](self, secret: str, work: Callable[[TokenPermissions], Awaitable[T]]) -> T:
         """Runs the read ``work`` with the permissions of a token, and returns its result. If the permissions change before it completes,
         restarts it with the new ones."""
         while True:

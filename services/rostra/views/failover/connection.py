@@ -7,14 +7,12 @@ server.
 import asyncio
 import math
 from collections.abc import Awaitable
-from typing import Final, TypeVar
+from typing import Final
 
 from rostra.common.model.identity import Identity
 from rostra.errors import Unavailable
 from rostra.views.failover.core import Reason
 from rostra.views.failover.upstreams import Upstream
-
-T = TypeVar("T")
 
 REASON_TEXTS: Final = {
     Reason.ENDED: "the stream from the server ended",
@@ -37,7 +35,7 @@ class Connection:
         self._reason: Reason | None = None
         """Why the hub left the server; None until then."""
 
-    async def await_call(
+    async def await_call[T](
         self, response: Awaitable[T], min_reason: Reason, repeatable_until: float = -math.inf, *, survives_rebalance: bool = False
     ) -> T:
         """Awaits the response of a call, and cancels the call if the hub leaves the server. A paused server keeps its connections open, so

@@ -25,7 +25,7 @@ class ServiceReader(Protocol):
         ...
 
 
-async def watch_responses(reader: ServiceReader, selection: Selection, *, in_parts: bool) -> AsyncGenerator[Encoded, None]:
+async def watch_responses(reader: ServiceReader, selection: Selection, *, in_parts: bool) -> AsyncGenerator[Encoded]:
     """Yields the list whenever it or ``is_partitioned`` has changed. Nothing is queued: a slow client skips to the latest state."""
     sent: tuple[bool, bool, Sequence[bytes]] | None = None
     while True:

@@ -12,7 +12,7 @@ from bisect import bisect_right
 from collections import deque
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
-from typing import Final, TypeAlias, cast
+from typing import Final, cast
 from weakref import WeakValueDictionary
 
 from msgspec import Struct
@@ -41,7 +41,7 @@ MAX_REPORTED_TOKENS: Final = 64
 STEP_FRAGMENTS: Final = 128
 """How many fragments are added to a page at a time."""
 
-InstancesRequest: TypeAlias = catalog_pb2.ListServiceInstancesRequest | catalog_pb2.WatchServiceInstancesRequest
+type InstancesRequest = catalog_pb2.ListServiceInstancesRequest | catalog_pb2.WatchServiceInstancesRequest
 
 _KEY: Final = attrgetter("key")
 

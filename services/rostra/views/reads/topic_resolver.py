@@ -28,7 +28,7 @@ MAX_NAME: Final = 65_536
 
 _UUID = re.compile(r"[0-9a-fA-F]{8}-([0-9a-fA-F]{4}-){3}[0-9a-fA-F]{12}")
 
-ResolvedTopic = tuple[View, TopicSubscription]
+type ResolvedTopic = tuple[View, TopicSubscription]
 """The view that serves a read, and the subscription that determines its freshness: the view's own, or that of the list."""
 
 

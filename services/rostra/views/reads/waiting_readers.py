@@ -29,8 +29,8 @@ THROTTLE_PERIOD_S: Final = 1.0
 """Once a read barrier has been pending for ``SLOW_BARRIER_S``, the limit ``MAX_WAKES_PER_TURN`` applies to this period instead of to one
 turn. The barrier's response may be queued behind thousands of changes, and arrives much sooner if their readers are served afterwards."""
 
-Topics = tuple[Topic, ...]
-FindViews = Callable[[Topics], tuple[Reading | None, Sequence[TopicSubscription]]]
+type Topics = tuple[Topic, ...]
+type FindViews = Callable[[Topics], tuple[Reading | None, Sequence[TopicSubscription]]]
 """Returns the reading of some topics (None while one of them has no snapshot), and the subscriptions whose changes can change it."""
 
 

@@ -5,7 +5,7 @@ its server, and replaces a lost server more slowly. The first request makes it a
 """
 
 import contextlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator
 from contextvars import ContextVar
 from typing import Final
 
@@ -33,7 +33,7 @@ class Activity:
                 self._on_change()
 
     @contextlib.contextmanager
-    def keep_active(self) -> Iterator[None]:
+    def keep_active(self) -> Generator[None]:
         """Keeps the hub active during the block, unless the task is a background task."""
         count = 0 if IS_BACKGROUND.get() else 1
         self.mark_used()

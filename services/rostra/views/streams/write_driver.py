@@ -34,7 +34,7 @@ log = logging.getLogger("rostra.views")
 MAX_WAIT_S: Final = 0.02
 """The longest time that a small batch waits for the results of earlier batches."""
 
-WriteFuture = asyncio.Future[int]
+type WriteFuture = asyncio.Future[int]
 """Gets the index at which a write was applied."""
 
 

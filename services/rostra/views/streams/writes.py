@@ -8,7 +8,7 @@ import enum
 import math
 from collections.abc import Sequence
 from itertools import islice
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from msgspec import Struct
 
@@ -40,9 +40,6 @@ LOW_LATENCY_S: Final = 0.01
 NOT_APPLIED: Final = (NoLeader, NoPath, NoServers, NotConnected, NotLeader, NotReady)
 """Errors that guarantee that the request has changed nothing."""
 
-P = TypeVar("P")
-T = TypeVar("T")
-
 
 class WriteState(enum.Enum):
     """The state of a write. ``FORGOTTEN`` means that it has its final result, or that its caller has given up."""
@@ -52,7 +49,7 @@ class WriteState(enum.Enum):
     FORGOTTEN = "forgotten"
 
 
-class PendingWrite(Struct, Generic[P, T], eq=False):
+class PendingWrite[P, T](Struct, eq=False):
     """A write that has no final result yet.
 
     ``token``, ``client`` and ``trace`` are the ACL token, the client address and the trace context of the request. ``sequence`` (the number
@@ -84,7 +81,7 @@ class PendingWrite(Struct, Generic[P, T], eq=False):
         return NoLeader()
 
 
-class FinalResult(Struct, Generic[T], frozen=True):
+class FinalResult[T](Struct, frozen=True):
     """The final result of a write."""
 
     future: T
@@ -92,7 +89,7 @@ class FinalResult(Struct, Generic[T], frozen=True):
     error: RostraError | None
 
 
-class Writes(Generic[P, T]):
+class Writes[P, T]:
     """All pending writes, at most ``max_pending``."""
 
     def __init__(self, max_pending: int) -> None:

@@ -5,7 +5,7 @@ import sys
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator
 from contextlib import contextmanager
 from typing import Any
 
@@ -24,7 +24,7 @@ def say(label: str, value: Any) -> None:
 
 
 @contextmanager
-def session_of(client: Any, lock_delay: int = 0) -> Iterator[str]:
+def session_of(client: Any, lock_delay: int = 0) -> Generator[str]:
     session = client.session.create(ttl=30, lock_delay=lock_delay)
     try:
         yield session
@@ -41,7 +41,7 @@ def wait_until_free(client: Any, key: str) -> None:
 
 
 @contextmanager
-def mutex(client: Any, key: str) -> Iterator[None]:
+def mutex(client: Any, key: str) -> Generator[None]:
     with session_of(client) as session:
         while not client.kv.put(key, "held", acquire=session):
             wait_until_free(client, key)
@@ -50,7 +50,7 @@ def mutex(client: Any, key: str) -> Iterator[None]:
 
 
 @contextmanager
-def semaphore(client: Any, prefix: str) -> Iterator[None]:
+def semaphore(client: Any, prefix: str) -> Generator[None]:
     """Each holder is in the list that the key ``.lock`` has; it changes by compare-and-set only."""
     with session_of(client) as session:
         contender = f"{prefix}/{session}"

@@ -1,6 +1,6 @@
 """A cluster with default deny, encrypted gossip, all listeners open, and the records."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any, Final
@@ -122,7 +122,7 @@ class Cluster(Guarded):
             }
 
     @contextmanager
-    def socket(self, node: Node, role: str) -> Iterator[Connection]:
+    def socket(self, node: Node, role: str) -> Generator[Connection]:
         """The socket in the data directory, which is open to the owner of the directory."""
         listener = Listener(ROLE_LISTENER, node.node, f"unix:{node.data}/{role}.sock", self._words_of[node.node])
         with closing(Connection(listener, Caller("the owner of the data folder"))) as connection:
@@ -163,7 +163,7 @@ class Cluster(Guarded):
         return found
 
     @contextmanager
-    def unchanged(self) -> Iterator[None]:
+    def unchanged(self) -> Generator[None]:
         """Fails if the log grows meanwhile, or if anything else changes."""
         index, before = self.last_index(), self.state()
         try:

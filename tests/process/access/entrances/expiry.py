@@ -2,7 +2,7 @@
 
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from dataclasses import replace
@@ -138,7 +138,7 @@ def outlive_token(cluster: Cluster) -> Caller:
 
 
 @contextmanager
-def streams_of_the_agent(cluster: Cluster, node: str, caller: Caller) -> Iterator[None]:
+def streams_of_the_agent(cluster: Cluster, node: str, caller: Caller) -> Generator[None]:
     """Opens the streams that an agent serves by itself. The block ends the permissions of the caller."""
     own = ("GET /v1/agent/monitor", *methods.OF_THE_NODE)
     listeners = cluster.at(HTTP, GRPC_PORT, node=node)
@@ -150,7 +150,7 @@ def streams_of_the_agent(cluster: Cluster, node: str, caller: Caller) -> Iterato
 
 
 @contextmanager
-def _reading(readers: Sequence[Reader]) -> Iterator[None]:
+def _reading(readers: Sequence[Reader]) -> Generator[None]:
     """Begins when all have begun, and ends when all have ended. Fails with what is wrong."""
     with ThreadPoolExecutor(len(readers)) as pool:
         problems = [pool.submit(reader.read) for reader in readers]

@@ -19,7 +19,7 @@ from .calls import Sample, filled
 from .records import CANARY, new_id
 from .routes import DNS_QUESTION
 
-Fields = Mapping[str, Any]
+type Fields = Mapping[str, Any]
 
 _MODULES: Final = [importlib.import_module(f"rostra.v1.{each.name}") for each in pkgutil.iter_modules(rostra.v1.__path__)]
 METHODS: Final = {

@@ -65,7 +65,7 @@ COUNTS: Final = {
 }
 """These responses have no names of records, only numbers: of instances, of processes, of free bytes."""
 
-Judge = Callable[[Connection, Sample, Response], str]
+type Judge = Callable[[Connection, Sample, Response], str]
 """Returns what is wrong with a response, or nothing."""
 
 

@@ -18,7 +18,7 @@ from ...harness.running import Running
 
 APPLICATIONS = Path(__file__).parent / "applications"
 
-Serve = Callable[..., Running]
+type Serve = Callable[..., Running]
 
 
 @pytest.fixture

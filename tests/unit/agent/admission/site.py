@@ -3,7 +3,7 @@ fakes."""
 
 import asyncio
 import uuid
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import asynccontextmanager
 from datetime import timedelta
 from pathlib import Path
@@ -117,7 +117,7 @@ class Site:
 
 
 @asynccontextmanager
-async def site_in(directory: Path, file: ClusterFile) -> AsyncIterator[Site]:
+async def site_in(directory: Path, file: ClusterFile) -> AsyncGenerator[Site]:
     site = Site(directory)
     server = await site.server.begin(file)
     world = site.world = await start(AccessSettings(check_rules=check_rules), admission_settings(server.settings))

@@ -1,7 +1,7 @@
 """A gossip process and the links of other processes, in one event loop."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Any
 
@@ -66,6 +66,6 @@ class World:
 
 
 @asynccontextmanager
-async def running() -> AsyncIterator[World]:
+async def running() -> AsyncGenerator[World]:
     async with AsyncExitStack() as stack:
         yield World(stack)

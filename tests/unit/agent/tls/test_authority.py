@@ -10,7 +10,7 @@ from cryptography import x509
 
 from rostra.cli.main import main
 
-Out = pytest.CaptureFixture[str]
+type Out = pytest.CaptureFixture[str]
 OPENSSL = shutil.which("openssl")
 
 

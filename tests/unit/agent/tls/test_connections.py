@@ -38,7 +38,7 @@ class Server:
         self.listener = GrpcListener("server port", [self.address], Handlers(), {}, credentials)
 
 
-Serve = Callable[[Tls], Any]
+type Serve = Callable[[Tls], Any]
 
 
 @pytest.fixture

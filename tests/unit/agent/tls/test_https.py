@@ -21,7 +21,7 @@ from tests.support.virtual_time import skip
 
 from .pki import Pki
 
-Talk = Callable[..., Any]
+type Talk = Callable[..., Any]
 
 
 class Echo(asyncio.Protocol):

@@ -1,7 +1,7 @@
 """How a process learns of other datacenters: from its Watch stream, or by polling a server that sends no lists."""
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import asynccontextmanager
 from typing import Any, cast
 
@@ -29,7 +29,7 @@ class Catalogs:
 
 
 @asynccontextmanager
-async def running() -> AsyncIterator[tuple[DatacenterViews, Catalogs]]:
+async def running() -> AsyncGenerator[tuple[DatacenterViews, Catalogs]]:
     catalogs = Catalogs()
     views = DatacenterViews("dc1", cast("Any", catalogs), cast("Any", None))
     task = asyncio.create_task(views.run())

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 
 from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.common.model.catalog import Node, Registration, Service
@@ -32,7 +32,7 @@ class Raft(Servers):
 
 
 @contextlib.asynccontextmanager
-async def cluster(*servers: str) -> AsyncIterator[World]:
+async def cluster(*servers: str) -> AsyncGenerator[World]:
     world = await start(AccessSettings(check_rules=check_rules), ADMISSION)
     Raft(world, "n1", *servers)
     world.gossip.settle()

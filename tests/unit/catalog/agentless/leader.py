@@ -1,7 +1,7 @@
 """A leading catalog in virtual time, and the requests of an application."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from typing import Any
 from unittest.mock import patch
@@ -71,7 +71,7 @@ class Leader(World):
 
 
 @asynccontextmanager
-async def leading(access: AccessSettings | None = None, **settings: Any) -> AsyncIterator[Leader]:
+async def leading(access: AccessSettings | None = None, **settings: Any) -> AsyncGenerator[Leader]:
     """With ``access``, the test must run in real time, because a thread reads the policies."""
     if access is None:
         never_stand_still()

@@ -28,8 +28,12 @@ def registration(**fields):
     return command_pb2.Command(register=catalog_pb2.Registration(**fields))
 
 
+def classes_of(alias):
+    return {kind for each in typing.get_args(alias.__value__) for kind in ({each} if isinstance(each, type) else classes_of(each))}
+
+
 def test_every_type_of_command_has_a_row() -> None:
-    assert {row.type for row in COMMANDS} == set(typing.get_args(Command))
+    assert {row.type for row in COMMANDS} == classes_of(Command)
     assert {row.field for row in COMMANDS} == {field.name for field in command_pb2.Command.DESCRIPTOR.oneofs_by_name["kind"].fields}
 
 

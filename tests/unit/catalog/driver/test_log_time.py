@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 
 import pytest
@@ -26,7 +26,7 @@ DAY_NS = 86_400 * 10**9
 
 
 @asynccontextmanager
-async def leading() -> AsyncIterator[World]:
+async def leading() -> AsyncGenerator[World]:
     world = await start(AccessSettings(check_rules=check_rules))
     try:
         yield world

@@ -2,7 +2,7 @@
 
 import asyncio
 import random
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 
 import dns.message
@@ -86,7 +86,7 @@ class Agent:
 
 
 @asynccontextmanager
-async def agent_at(both: Datacenters, location: str) -> AsyncIterator[Agent]:
+async def agent_at(both: Datacenters, location: str) -> AsyncGenerator[Agent]:
     agent = Agent(both, location)
     async with agent.tasks:
         task = agent.tasks.create_task(agent.hub.run())
@@ -102,7 +102,7 @@ def hide(name: str, *, create: bool = False) -> SetAccess:
 
 
 @asynccontextmanager
-async def catalogs() -> AsyncIterator[Datacenters]:
+async def catalogs() -> AsyncGenerator[Datacenters]:
     async with two_datacenters(east=1) as both:
         for command in (
             hide("nothing", create=True),

@@ -1,7 +1,7 @@
 """Large, busy and many topics at one hub, with a real catalog behind it: how much they take, and that others are not harmed."""
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Generator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -252,7 +252,7 @@ async def test_large_snapshots_arrive_through_the_window_and_what_the_server_kee
 
 
 @contextmanager
-def others_have_their_turns(world: World) -> Iterator[None]:
+def others_have_their_turns(world: World) -> Generator[None]:
     """Makes the subscriptions of keys wait in their line until the block ends."""
     turns = world.role.stream_servicer._key_turns
     turns.left = 0

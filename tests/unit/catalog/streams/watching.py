@@ -15,7 +15,7 @@ from rostra.views.hub import Hub
 from ..conftest import World, stop
 from ..fake_consensus_servicer import IDENTITY
 
-AddHub = Callable[..., Hub]
+type AddHub = Callable[..., Hub]
 
 
 def record_requests(agent, monkeypatch):

@@ -1,7 +1,7 @@
 """The check in front of the methods of a listener, over a real connection."""
 
 import logging
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
@@ -69,7 +69,7 @@ class World:
             raise PermissionDenied("Permission denied")
 
     @asynccontextmanager
-    async def listener(self, listener: ListenerKind) -> AsyncIterator[aio.Channel]:
+    async def listener(self, listener: ListenerKind) -> AsyncGenerator[aio.Channel]:
         address = f"127.61.0.1:{Ports.free('127.61.0.1').server}"
         port_name = GrpcListener("door", [address], guarded(self.handlers, listener, Authorizers(self.judge, self, self.for_tokens)), {})
         await port_name.start()

@@ -1,6 +1,7 @@
 """Packed instances arrive as they do in protobuf."""
 
 import zlib
+from annotationlib import Format, get_annotations
 from typing import get_args
 
 import pytest
@@ -38,7 +39,7 @@ ENTRY = Entry("key", 7, ServiceInstance(NODE, SERVICE, (Check("nöde", "plain", 
 
 def layout_of(kind: object) -> list[object]:
     if isinstance(kind, type) and issubclass(kind, Struct):
-        return [(field.name, kind.__annotations__[field.name], layout_of(field.type)) for field in fields(kind)]
+        return [(field.name, get_annotations(kind, format=Format.STRING)[field.name], layout_of(field.type)) for field in fields(kind)]
     return [layout_of(each) for each in get_args(kind)]
 
 

@@ -1,7 +1,7 @@
 """Serves handlers on a unix socket."""
 
 import contextlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from pathlib import Path
 
 from grpc import aio
@@ -12,7 +12,7 @@ from rostra.common.rpc.handlers import Handlers
 
 
 @contextlib.asynccontextmanager
-async def channel_to(handlers: Handlers, directory: Path) -> AsyncIterator[aio.Channel]:
+async def channel_to(handlers: Handlers, directory: Path) -> AsyncGenerator[aio.Channel]:
     listener = GrpcListener("door", [f"unix:{directory}/d.sock"], handlers, {})
     await listener.start()
     try:

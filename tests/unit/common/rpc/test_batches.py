@@ -1,7 +1,7 @@
 """Calls in batches, from the role clients to the methods of a listener, over a real connection."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -95,7 +95,7 @@ class World:
 
 
 @asynccontextmanager
-async def running(directory: Path, *, has_batches: bool = True) -> AsyncIterator[World]:
+async def running(directory: Path, *, has_batches: bool = True) -> AsyncGenerator[World]:
     world = World(directory, has_batches=has_batches)
     await world.listener.start()
     try:

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Mapping
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -76,7 +76,7 @@ async def heard(stub: Any) -> bool:
 
 
 @contextlib.asynccontextmanager
-async def quiet_listener(tmp_path: Path) -> AsyncIterator[str]:
+async def quiet_listener(tmp_path: Path) -> AsyncGenerator[str]:
     """The path of its socket."""
     handlers = Handlers()
     quiet: Any = Quiet

@@ -5,7 +5,7 @@ import contextlib
 import shutil
 import subprocess
 import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from pathlib import Path
 
 import grpc
@@ -72,7 +72,7 @@ def test_all_addresses_of_ipv4_are_none_of_ipv6() -> None:
 
 
 @contextlib.asynccontextmanager
-async def far_away(port: int, round_trip_s: float) -> AsyncIterator[str]:
+async def far_away(port: int, round_trip_s: float) -> AsyncGenerator[str]:
     """The address of a proxy that makes every byte late by half a round trip, and the first by a whole one for TCP's handshake."""
     loop = asyncio.get_running_loop()
     tasks: set[asyncio.Task[None]] = set()

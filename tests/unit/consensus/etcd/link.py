@@ -6,7 +6,7 @@ import math
 from collections.abc import Callable
 from dataclasses import dataclass
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 from rostra.consensus.etcd.failures import Forbidden, OutOfSpace
 from rostra.errors import NoLeader, Unavailable, UnknownOutcome
@@ -14,7 +14,6 @@ from rostra.etcd import wire_pb2 as wire
 
 from .store import Store
 
-Response = TypeVar("Response")
 MOVE_ON_S = 0.7
 
 
@@ -76,7 +75,7 @@ class Link:
     def watch(self, request: wire.WatchCreateRequest) -> Watch:
         return Watch(self, request)
 
-    async def _ask(self, operation: Callable[[], Response], within_s: float, *, changes: bool = True) -> Response:
+    async def _ask[Response](self, operation: Callable[[], Response], within_s: float, *, changes: bool = True) -> Response:
         loop = asyncio.get_running_loop()
         end, is_open = loop.time() + within_s, False
         while loop.time() < end:

@@ -27,7 +27,7 @@ LOST = (grpc.StatusCode.UNAVAILABLE, "Socket closed")
 NO_LEADER = (grpc.StatusCode.UNAVAILABLE, "etcdserver: no leader")
 NOT_REACHED = (grpc.StatusCode.UNAVAILABLE, "failed to connect to all addresses; last error: refused")
 
-Response = Callable[[], Awaitable[PutResponse]]
+type Response = Callable[[], Awaitable[PutResponse]]
 
 
 class Channel:

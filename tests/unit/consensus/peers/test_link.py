@@ -1,7 +1,7 @@
 """What waits in front of a peer's stream, and what leaves together."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import asynccontextmanager
 from typing import Any, cast
 
@@ -39,7 +39,7 @@ def append(commit_index: int) -> AppendRequest:
 
 
 @asynccontextmanager
-async def open_link() -> AsyncIterator[tuple[Link, Stream]]:
+async def open_link() -> AsyncGenerator[tuple[Link, Stream]]:
     link, stream = Link(cast(PeerAccess, None), PEER), Stream()
     async with asyncio.timeout(DEADLINE_S):
         pump = asyncio.create_task(link._pump(cast(ExchangeStream, stream)))

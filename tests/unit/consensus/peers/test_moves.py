@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import logging
 import random
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator
 from pathlib import Path
 from typing import Any
 
@@ -55,7 +55,7 @@ class Mute(raft_pb2_grpc.RaftServiceServicer, consensus_pb2_grpc.ConsensusServic
 
 
 @contextlib.asynccontextmanager
-async def world(directory: Path, at_old_address: str) -> AsyncIterator[tuple[Peers, Mute, Mute]]:
+async def world(directory: Path, at_old_address: str) -> AsyncGenerator[tuple[Peers, Mute, Mute]]:
     """The configuration has the old address. The peer answers at the new one."""
     old, new = Mute(at_old_address, f"unix:{directory}/old"), Mute(PEER.node_id, f"unix:{directory}/new")
     configuration = Configuration("cluster", (Member(PEER, Suffrage.VOTER, "a", old.address),))

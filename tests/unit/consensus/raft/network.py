@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import math
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncGenerator, Callable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -123,7 +123,7 @@ class Link:
 
 
 @contextlib.asynccontextmanager
-async def cluster(directory: Path, limits: Limits | None = None) -> AsyncIterator[tuple[Network, list[Consensus]]]:
+async def cluster(directory: Path, limits: Limits | None = None) -> AsyncGenerator[tuple[Network, list[Consensus]]]:
     # A primary state machine is attached to none of them unless a test does it: leaders must not hand over for that.
     network = Network(
         directory, Options(trailing_logs=5, max_delay_s=MAX_DELAY_S), limits or Limits(primary_grace_s=math.inf, snapshot_interval_s=0.05)

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +17,7 @@ from rostra.consensus.storage.disk_store import DiskStore
 from rostra.consensus.storage.snapshots import FileSnapshots, MemorySnapshots, SnapshotStore
 from rostra.consensus.storage.storage import MemoryStore, Store
 
-Open = Callable[[], tuple[Store, SnapshotStore]]
+type Open = Callable[[], tuple[Store, SnapshotStore]]
 
 
 @pytest.fixture(params=["memory", "lmdb"])
@@ -30,7 +30,7 @@ def open_stores(request: pytest.FixtureRequest, tmp_path: Path) -> Open:
 
 
 @contextlib.asynccontextmanager
-async def running(store: Store, snapshots: SnapshotStore, **changes: object) -> AsyncIterator[Consensus]:
+async def running(store: Store, snapshots: SnapshotStore, **changes: object) -> AsyncGenerator[Consensus]:
     consensus = Consensus(node_id="n1", store=store, snapshots=snapshots, timing=DEVELOPMENT_TIMING, **changes)
     task = asyncio.create_task(consensus.run())
     try:
@@ -42,7 +42,7 @@ async def running(store: Store, snapshots: SnapshotStore, **changes: object) -> 
 
 
 @contextlib.asynccontextmanager
-async def leading(open_stores: Open, **changes: Any) -> AsyncIterator[Consensus]:
+async def leading(open_stores: Open, **changes: Any) -> AsyncGenerator[Consensus]:
     async with running(*open_stores(), **changes) as consensus:
         if not consensus.core.cluster_id:
             consensus.bootstrap(node_name="n1", address="127.0.0.1:8300")

@@ -5,7 +5,7 @@ import contextlib
 import logging
 import os
 import random
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -129,7 +129,7 @@ def shown(number: int, address: str, expect: int) -> GossipMember:
 @contextlib.asynccontextmanager
 async def serving(
     directory: Path, number: int, members: list[GossipMember], address: str, expect: int, first_index: int = 1
-) -> AsyncIterator[Shown]:
+) -> AsyncGenerator[Shown]:
     """A consensus role on a listener of its own."""
     identity = Identity(f"n{number}", f"n{number}", "dc1", "127.0.0.1", "127.0.0.1", server=True)
     settings = ConsensusSettings(

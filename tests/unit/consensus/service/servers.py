@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -97,7 +97,7 @@ class Servers(Network):
 
 
 @contextlib.asynccontextmanager
-async def raft(count: int = 3, *, writes: bool = False, seed: int = 1) -> AsyncIterator[tuple[Servers, Consensus]]:
+async def raft(count: int = 3, *, writes: bool = False, seed: int = 1) -> AsyncGenerator[tuple[Servers, Consensus]]:
     network = Servers(seed)
     servers = [network.start(f"n{number}") for number in range(count)]
     servers[0].bootstrap(members=[Member(server.core.id, Suffrage.VOTER, server.core.id.node_id) for server in servers])

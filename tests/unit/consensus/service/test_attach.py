@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from random import Random
 
 import pytest
@@ -29,7 +29,7 @@ COMMAND = bytes(400_000)
 
 
 @contextlib.asynccontextmanager
-async def attached(consensus: Consensus) -> AsyncIterator[AttachStream]:
+async def attached(consensus: Consensus) -> AsyncGenerator[AttachStream]:
     core = consensus.core
     peers = Peers(IDENTITY, AddressBook(lambda: core.configuration), lambda: core.id, PlainConnector(), Random(1))
     handlers = Handlers()

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import random
 import zlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from pathlib import Path
 
 import pytest
@@ -57,7 +57,7 @@ class Node1:
 
 
 @contextlib.asynccontextmanager
-async def running(directory: Path) -> AsyncIterator[Node1]:
+async def running(directory: Path) -> AsyncGenerator[Node1]:
     node = Node1(directory)
     await node.consensus.start()
     tasks = [asyncio.create_task(node.consensus.run()), asyncio.create_task(node.catalog.run())]

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from functools import partial
 from types import SimpleNamespace
 
@@ -60,7 +60,7 @@ class Server:
 
 
 @contextlib.asynccontextmanager
-async def three(engine: str = "raft") -> AsyncIterator[list[Server]]:
+async def three(engine: str = "raft") -> AsyncGenerator[list[Server]]:
     """Yields the servers, the leader first."""
     async with contextlib.AsyncExitStack() as stack:
         if engine == "raft":

@@ -27,7 +27,7 @@ from tests.unit.consensus.storage.stored import snapshot
 
 from .servers import WITHIN_S, Catalog, Servers, raft
 
-Fault = Callable[[Servers, Consensus, bool], None]
+type Fault = Callable[[Servers, Consensus, bool], None]
 
 
 def hanging_log(network: Servers, server: Consensus, lasts: bool) -> None:

@@ -24,7 +24,7 @@ from rostra.errors import Conflict, Unsupported
 
 from .stored import entries, entry, snapshot
 
-Reopen = Callable[[], Store]
+type Reopen = Callable[[], Store]
 
 SMALL_JOURNAL = 1000
 

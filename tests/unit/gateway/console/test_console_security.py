@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import re
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 
 import pytest
 
@@ -112,7 +112,7 @@ PREFIX = "/tools/consul"
 
 
 @contextlib.asynccontextmanager
-async def proxy(world: World) -> AsyncIterator[int]:
+async def proxy(world: World) -> AsyncGenerator[int]:
     """A small reverse proxy: it takes ``PREFIX`` away and puts its own ``Host`` in. Yields its port."""
     host, _, port = world.role.addresses[0].rpartition(":")
 

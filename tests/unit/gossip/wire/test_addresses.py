@@ -30,7 +30,7 @@ from ..hostile import SOURCE, Target
 PROBING = structs.replace(LAN, probe_interval_s=0.05, probe_timeout_s=0.02, gossip_interval_s=0.01)
 MAPPED = Address.parse("::ffff:127.0.0.1", 0).ip
 
-Run = Callable[[Callable[[], Coroutine[Any, Any, None]]], None]
+type Run = Callable[[Callable[[], Coroutine[Any, Any, None]]], None]
 
 
 @pytest.fixture(params=[uvloop.new_event_loop, asyncio.new_event_loop], ids=["uvloop", "asyncio"])

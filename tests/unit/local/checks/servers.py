@@ -3,17 +3,17 @@
 import asyncio
 import contextlib
 import socket
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
 from typing import Any
 
 from rostra.local.checks.h2ping import ACK, PING, PREFACE, SETTINGS, frame
 
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
-Handler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
+type Handler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 
 @contextlib.asynccontextmanager
-async def serving(handler: Handler, host: str = "127.0.0.1", port: int = 0, **options: Any) -> AsyncIterator[int]:
+async def serving(handler: Handler, host: str = "127.0.0.1", port: int = 0, **options: Any) -> AsyncGenerator[int]:
     """A TCP server; its port."""
     writers: set[asyncio.StreamWriter] = set()
 
@@ -35,7 +35,7 @@ async def serving(handler: Handler, host: str = "127.0.0.1", port: int = 0, **op
 
 
 @contextlib.asynccontextmanager
-async def answering(response: bytes | Callable[[bytes], bytes], *, then_hangs: bool = False, **options: Any) -> AsyncIterator[int]:
+async def answering(response: bytes | Callable[[bytes], bytes], *, then_hangs: bool = False, **options: Any) -> AsyncGenerator[int]:
     """An HTTP server that sends ``response`` to every request, and hangs up unless it hangs."""
 
     async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -52,7 +52,7 @@ async def answering(response: bytes | Callable[[bytes], bytes], *, then_hangs: b
 
 
 @contextlib.contextmanager
-def closed_port() -> Iterator[int]:
+def closed_port() -> Generator[int]:
     """A port on which nobody listens, and that nobody is given meanwhile."""
     with socket.socket() as held:
         held.bind(("127.0.0.1", 0))

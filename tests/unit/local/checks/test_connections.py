@@ -5,7 +5,7 @@ import contextlib
 import socket
 import ssl
 import threading
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from pathlib import Path
 from typing import Any
 
@@ -292,7 +292,7 @@ async def test_a_grpc_server_answers_an_h2ping() -> None:
 
 
 @contextlib.asynccontextmanager
-async def grpc_server(credentials: grpc.ServerCredentials | None = None) -> AsyncIterator[int]:
+async def grpc_server(credentials: grpc.ServerCredentials | None = None) -> AsyncGenerator[int]:
     server = aio.server()
     servicer = health.aio.HealthServicer()
     health_pb2_grpc.add_HealthServicer_to_server(servicer, server)

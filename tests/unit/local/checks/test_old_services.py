@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import ssl
 import warnings
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from pathlib import Path
 
 import pytest
@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.ci, pytest.mark.parametrize("kind", ["http", "tcp", "h
 
 
 @contextlib.asynccontextmanager
-async def service(kind: str, files: tuple[Path, Path], ciphers: str = "ALL", version: str = "TLSv1_2") -> AsyncIterator[int]:
+async def service(kind: str, files: tuple[Path, Path], ciphers: str = "ALL", version: str = "TLSv1_2") -> AsyncGenerator[int]:
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
         writer.write(OK)

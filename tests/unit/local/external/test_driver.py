@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import random
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncGenerator, Callable, Sequence
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import patch
@@ -104,7 +104,7 @@ class Servers:
 
 
 @contextlib.asynccontextmanager
-async def running(servers: Any, **limits: int) -> AsyncIterator[ExternalState]:
+async def running(servers: Any, **limits: int) -> AsyncGenerator[ExternalState]:
     state = ExternalState(300.0, 4096, **limits)
     driver = ExternalDriver(RunnerSettings("runner", "", [], str), state, servers, servers, servers, random.Random(1))
     async with asyncio.TaskGroup() as group:
@@ -115,7 +115,7 @@ async def running(servers: Any, **limits: int) -> AsyncIterator[ExternalState]:
 
 
 @contextlib.asynccontextmanager
-async def outage(servers: Servers) -> AsyncIterator[None]:
+async def outage(servers: Servers) -> AsyncGenerator[None]:
     """In the block, a failure waits for the leader. Then the leader is back for a while."""
     servers.has_leader = False
     async with running(servers) as state:

@@ -12,7 +12,7 @@ import contextlib
 import copy
 import hashlib
 import json
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from pathlib import Path
 from typing import Any
 
@@ -54,7 +54,7 @@ class RecordedEngine:
             writer.write(b"%x\r\n%s\r\n" % (len(line), line))
 
     @contextlib.asynccontextmanager
-    async def serving(self, path: Path) -> AsyncIterator[None]:
+    async def serving(self, path: Path) -> AsyncGenerator[None]:
         tasks: list[asyncio.Task[None]] = []
         async with await asyncio.start_unix_server(lambda *streams: tasks.append(asyncio.create_task(self._answer(*streams))), path):
             try:

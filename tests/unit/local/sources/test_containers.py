@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import socket
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
 from pathlib import Path
 
 import pytest
@@ -48,7 +48,7 @@ class Seen:
 
 
 @contextlib.asynccontextmanager
-async def following(engine: RecordedEngine, directory: Path, rules: Rules = RULES) -> AsyncIterator[Seen]:
+async def following(engine: RecordedEngine, directory: Path, rules: Rules = RULES) -> AsyncGenerator[Seen]:
     seen, path = Seen(), directory / "engine"
     async with engine.serving(path):
         task = asyncio.create_task(Containers(DockerEngine({"DOCKER_HOST": f"unix://{path}"}, Dialer()), rules).run(seen))

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import random
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncGenerator, Mapping
 from itertools import pairwise
 from pathlib import Path
 
@@ -91,7 +91,7 @@ class Life:
 
 
 @contextlib.asynccontextmanager
-async def living(cluster: Cluster | None = None, directory: Path | None = None) -> AsyncIterator[Life]:
+async def living(cluster: Cluster | None = None, directory: Path | None = None) -> AsyncGenerator[Life]:
     life = Life(cluster or Cluster(), directory)
     tasks = [asyncio.create_task(life.driver.run()), asyncio.create_task(life.feed.run())]
     try:

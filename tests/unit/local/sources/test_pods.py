@@ -2,7 +2,7 @@
 
 import asyncio
 import random
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from typing import Any
 
@@ -215,7 +215,7 @@ class World(Api):
 
 
 @asynccontextmanager
-async def followed() -> AsyncIterator[World]:
+async def followed() -> AsyncGenerator[World]:
     world = World()
     async with asyncio.TaskGroup() as group:
         task = group.create_task(Pods(world, "a", "", random.Random(1)).run(world))

@@ -2,7 +2,7 @@
 
 import asyncio
 import random
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from typing import Any
 
@@ -33,7 +33,7 @@ def _far_and_slow(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @asynccontextmanager
-async def running(down_policy: DownPolicy | None = None) -> AsyncIterator[tuple[World, Hub, FakeCatalog]]:
+async def running(down_policy: DownPolicy | None = None) -> AsyncGenerator[tuple[World, Hub, FakeCatalog]]:
     """A hub after a while without requests, and its catalog, which announces rare reports."""
     world = World("in-process")
     for _ in range(2):

@@ -7,7 +7,7 @@ in Consul, a rejected record gets a 500, because provisioning tools compare the 
 from collections.abc import Awaitable, Sequence
 from contextlib import nullcontext
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -30,8 +30,6 @@ from rostra.gateway.http.encoding import encode_json, join_list
 from rostra.gateway.http.request import Request, is_set
 from rostra.gateway.http.response import Header, HttpError, HttpResponse, header_text, text_response
 from rostra.gateway.reads.reads import contact_headers
-
-T = TypeVar("T")
 
 MAX_WARNINGS: Final = 10
 """Maximum number of warnings in a response."""
@@ -197,7 +195,7 @@ class AclEndpoints(AclEndpointGroup):
         token, expansion = result.value
         return self._json(request, expanded_record(replace(token, secret_id=secret or token.secret_id), expansion), _read_headers(result))
 
-    async def _wait(self, response: Awaitable[Result[T]], options: ReadOptions) -> Result[T]:
+    async def _wait[T](self, response: Awaitable[Result[T]], options: ReadOptions) -> Result[T]:
         """Awaits the result of a read. A blocking query occupies one of the shared query slots meanwhile."""
         with self._query_slots if options.wait_index else nullcontext():
             return await refused_as_in_consul(response)

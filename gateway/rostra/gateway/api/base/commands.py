@@ -1,7 +1,6 @@
 """A generic handler for endpoints that write a single command to the catalog, such as ``PUT /v1/kv/{key}``."""
 
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 from rostra.common.model.changes import Command
 from rostra.errors import RostraError
@@ -10,10 +9,8 @@ from rostra.gateway.http.request import Request
 from rostra.gateway.http.response import HttpResponse
 from rostra.views.reader import Outcome, Writer
 
-CommandT = TypeVar("CommandT", bound=Command)
 
-
-class CommandEndpoint(Generic[CommandT]):
+class CommandEndpoint[CommandT: Command]:
     """An endpoint that writes one command. ``parse`` parses a request into the command and the name of its datacenter. ``respond`` builds
     the response from the outcome, which is a log index or an error, or raises that error."""
 

@@ -4,8 +4,9 @@ from collections.abc import Callable, Sequence
 
 from msgspec import Struct, field
 
+from rostra.common.model.changes import Command
 from rostra.common.role_clients.catalog import CatalogClient
-from rostra.gateway.api.base.commands import CommandEndpoint, CommandT
+from rostra.gateway.api.base.commands import CommandEndpoint
 from rostra.gateway.api.base.remote_datacenters import other_datacenter
 from rostra.gateway.api.base.upstreams import Backends
 from rostra.gateway.http.encoding import encode_json
@@ -47,7 +48,7 @@ class EndpointGroup:
         settings = self._settings
         return read_options(request.parameters, default_wait_s=settings.default_query_time_s, max_wait_s=settings.max_query_time_s)
 
-    def _command(
+    def _command[CommandT: Command](
         self, read: Callable[[Request], tuple[CommandT, str]], response: Callable[[Request, CommandT, Outcome], HttpResponse]
     ) -> CommandEndpoint[CommandT]:
         """Returns an endpoint that writes one command; see ``CommandEndpoint``."""

@@ -1,15 +1,12 @@
 """Returns Consul's HTTP status for writes that the catalog rejects."""
 
 from collections.abc import Awaitable
-from typing import TypeVar
 
 from rostra.errors import BadRequest, Conflict
 from rostra.gateway.http.response import HttpError
 
-T = TypeVar("T")
 
-
-async def refused_as_in_consul(work: Awaitable[T]) -> T:
+async def refused_as_in_consul[T](work: Awaitable[T]) -> T:
     """Awaits a write and returns its result. If the catalog rejects the write, raises an error with status 500, as in Consul."""
     try:
         return await work

@@ -8,7 +8,7 @@ In a path that ends in ``{NAME}``, the name is the whole rest of the path, slash
 import enum
 import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -24,11 +24,10 @@ from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.templates import KeyReadTemplate
 from rostra.gateway.settings import Limits
 
-T = TypeVar("T")
-Handler: TypeAlias = Callable[[Request], Awaitable[HttpResponse | StreamedResponse]]
-PrepareRead: TypeAlias = Callable[[Request], Read | KeyReadTemplate | None]
+type Handler = Callable[[Request], Awaitable[HttpResponse | StreamedResponse]]
+type PrepareRead = Callable[[Request], Read | KeyReadTemplate | None]
 """Prepares a read from the request alone, so that it can be served without the route's handler. Returns None if the handler is needed."""
-RequestCheck: TypeAlias = Callable[[Request], None]
+type RequestCheck = Callable[[Request], None]
 
 SHORT_BODY_BYTES: Final = 1024
 JSON_TYPE: Final = "application/json"
@@ -227,7 +226,7 @@ def _completed(route: Route) -> Route:
     if not route.checks:
         return route
 
-    def checked(step: Callable[[Request], T]) -> Callable[[Request], T]:
+    def checked[T](step: Callable[[Request], T]) -> Callable[[Request], T]:
         def run(request: Request) -> T:
             for check in route.checks:
                 check(request)

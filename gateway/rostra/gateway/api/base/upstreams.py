@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from rostra.common.role_clients.console import ConsoleClient
     from rostra.common.role_clients.snapshot import SnapshotClient
 
-Authorize = Callable[[GossipOperation, str], Awaitable[None]]
+type Authorize = Callable[[GossipOperation, str], Awaitable[None]]
 """Checks with the catalog that the current task's token may perform an operation, on the named member if any. Raises
 ``PermissionDenied``."""
 

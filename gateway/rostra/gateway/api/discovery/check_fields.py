@@ -3,16 +3,14 @@ struct."""
 
 from collections.abc import Callable, Iterator
 from operator import attrgetter, itemgetter
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from msgspec import Struct, defstruct, field
 
 from rostra.common.model.check_kinds import CHECK_KINDS
 
-S = TypeVar("S", bound=Struct)
 
-
-def with_check_kind_fields(struct: type[S]) -> type[S]:
+def with_check_kind_fields[S: Struct](struct: type[S]) -> type[S]:
     """Decorates a struct of the API: adds a text field for each kind of check that the struct does not list itself."""
     listed = struct.__struct_fields__
     fields = [
@@ -22,7 +20,7 @@ def with_check_kind_fields(struct: type[S]) -> type[S]:
     return cast("type[S]", extended)
 
 
-def copier(source: type[S], target: type[Struct]) -> Callable[[S], Iterator[tuple[str, Any]]]:
+def copier[S: Struct](source: type[S], target: type[Struct]) -> Callable[[S], Iterator[tuple[str, Any]]]:
     """Returns a function that yields the name and value of each field that both structs have and that is set in its argument. ``header``
     and ``args`` are excluded."""
     names = [name for name in source.__struct_fields__ if name in target.__struct_fields__ and name not in ("header", "args")]

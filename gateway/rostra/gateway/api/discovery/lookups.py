@@ -9,7 +9,7 @@ even if the response is unchanged.
 
 from collections.abc import Callable, Iterable, Sequence
 from functools import lru_cache, partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -22,7 +22,7 @@ from rostra.gateway.http.encoding import encode_json, join_list
 from rostra.gateway.reads.lookup import Listing, Lookup, Match, Row, Views
 from rostra.views.view import View
 
-Pairs: TypeAlias = tuple[tuple[str, str], ...]
+type Pairs = tuple[tuple[str, str], ...]
 
 _STATES: Final = frozenset(status.value for status in HealthStatus) | {"any"}
 

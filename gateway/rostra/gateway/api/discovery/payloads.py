@@ -9,7 +9,7 @@ configuration file nests the object; they get a specific error. ``with_check_kin
 ``HTTP``.
 """
 
-from typing import Annotated, Any, ClassVar, Final, TypeAlias
+from typing import Annotated, Any, ClassVar, Final
 
 from msgspec import Meta, field
 
@@ -19,7 +19,7 @@ from rostra.gateway.http.bodies import Body
 
 Port = Annotated[int, Meta(ge=0, le=65535)]
 Count = Annotated[int, Meta(ge=0, le=2**31)]
-Duration: TypeAlias = str | int | float
+Duration = str | int | float
 """Text with units, or a number of nanoseconds."""
 
 TENANCY_FIELDS: Final = {

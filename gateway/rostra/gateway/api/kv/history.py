@@ -3,7 +3,7 @@
 
 from collections.abc import Awaitable, Sequence
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import unquote_to_bytes
 
 from rostra.common.access.hiding import may_hide_keys
@@ -18,8 +18,6 @@ from rostra.gateway.api.base.route import JSON_ONLY, OLD_SERVERS, TENANCY_CHECKS
 from rostra.gateway.http.request import MAX_INDEX, Request
 from rostra.gateway.http.response import FILTERED, HttpError, HttpResponse
 from rostra.v1 import keys_pb2
-
-T = TypeVar("T")
 
 KEYS_PATH: Final = "/v1/kv-history/"
 PREFIXES_PATH: Final = "/v1/operator/kv-history/"
@@ -103,7 +101,7 @@ class HistoryEndpoints(EndpointGroup):
         return self._encoded(request, b"true", [(b"X-Consul-Index", b"%d" % index)])
 
 
-async def _with_http_errors(call: Awaitable[T]) -> T:
+async def _with_http_errors[T](call: Awaitable[T]) -> T:
     try:
         return await call
     except Conflict as error:

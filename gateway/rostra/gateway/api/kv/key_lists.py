@@ -60,9 +60,7 @@ def _limit(parameters: Parameters) -> int:
     return limit
 
 
-async def _chunks(
-    parts: AsyncGenerator[Sequence[KeyValue], None], time_slice: TimeSlice, *, names_only: bool
-) -> AsyncGenerator[list[bytes], None]:
+async def _chunks(parts: AsyncGenerator[Sequence[KeyValue]], time_slice: TimeSlice, *, names_only: bool) -> AsyncGenerator[list[bytes]]:
     """Yields the encoded list in chunks. Each item of a chunk holds the names or records of one part, separated by commas."""
     chunk: list[bytes] = []
     size, count, is_first = 0, 0, True
@@ -83,9 +81,7 @@ async def _chunks(
         await parts.aclose()
 
 
-async def _stream(
-    first: list[bytes], second: list[bytes], others: AsyncGenerator[list[bytes], None], *, pretty: bool
-) -> AsyncIterator[bytes]:
+async def _stream(first: list[bytes], second: list[bytes], others: AsyncGenerator[list[bytes]], *, pretty: bool) -> AsyncIterator[bytes]:
     """Yields the JSON list of all items."""
     try:
         yield _inner(first, pretty=pretty, start=b"[")

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from enum import Enum
-from typing import Annotated, ClassVar, NamedTuple, TypeVar
+from typing import Annotated, ClassVar, NamedTuple
 
 from msgspec import Meta, field
 from msgspec.structs import replace
@@ -31,8 +31,6 @@ Number = Annotated[int, Meta(ge=0)]
 """A number of 64 bits; ``_in_range`` checks the upper bound."""
 Base64 = Annotated[str, Meta(extra_json_schema={"contentEncoding": "base64"})]
 Byte = Annotated[int, Meta(ge=0, le=255)]
-
-V = TypeVar("V", bound=Enum)
 
 
 class KeyBody(Body):
@@ -142,7 +140,7 @@ class _UnknownVerbError(Exception):
         self.verb = verb
 
 
-def _verb(verbs: Callable[[str], V], kind: str, text: str) -> V:
+def _verb[V: Enum](verbs: Callable[[str], V], kind: str, text: str) -> V:
     try:
         return verbs(text)
     except ValueError:

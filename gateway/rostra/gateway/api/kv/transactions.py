@@ -63,7 +63,7 @@ class TransactionEndpoint(EndpointGroup):
         return self._response(request, self._records(result, datacenter), result.errors, datacenter, filter_headers, only_reads=False)
 
     async def _read(
-        self, request: Request, parts: AsyncGenerator[TransactionResult, None], datacenter: str, filter_headers: Sequence[Header]
+        self, request: Request, parts: AsyncGenerator[TransactionResult], datacenter: str, filter_headers: Sequence[Header]
     ) -> HttpResponse | StreamedResponse:
         """Serves a read-only transaction. A short response is sent whole, and a long one is streamed while its parts arrive."""
         time_slice = await start_request()
@@ -81,8 +81,8 @@ class TransactionEndpoint(EndpointGroup):
         return self._response(request, results, errors, datacenter, filter_headers, only_reads=True)
 
     async def _chunks(
-        self, first: list[bytes], parts: AsyncGenerator[TransactionResult, None], time_slice: TimeSlice, datacenter: str
-    ) -> AsyncGenerator[list[bytes], None]:
+        self, first: list[bytes], parts: AsyncGenerator[TransactionResult], time_slice: TimeSlice, datacenter: str
+    ) -> AsyncGenerator[list[bytes]]:
         async with aclosing(parts):
             yield first
             async for part in parts:
@@ -115,7 +115,7 @@ class TransactionEndpoint(EndpointGroup):
         return self._encoded(request, body, (*filter_headers, *contact_headers(0, contact)[1:]), status=409 if errors else 200)
 
 
-async def _in_envelope(envelope: bytes, chunks: AsyncGenerator[list[bytes], None], *, pretty: bool) -> AsyncIterator[bytes]:
+async def _in_envelope(envelope: bytes, chunks: AsyncGenerator[list[bytes]], *, pretty: bool) -> AsyncIterator[bytes]:
     """Yields the response body ``envelope``, with the results in place of ``_RESULTS_PLACEHOLDER``."""
     start, _, end = envelope.partition(_RESULTS_PLACEHOLDER)
     async with aclosing(chunks):

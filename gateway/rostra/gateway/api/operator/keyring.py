@@ -7,7 +7,7 @@ import asyncio
 import base64
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 from urllib.parse import quote
 
 from msgspec import Struct, field
@@ -35,8 +35,6 @@ _OPERATIONS: Final = {
     KeyAction.USE: GossipOperation.USE_KEY,
     KeyAction.REMOVE: GossipOperation.REMOVE_KEY,
 }
-
-Outcome = TypeVar("Outcome", bound=KeyList | KeyChange)
 
 
 class KeyBody(Body):
@@ -160,10 +158,14 @@ class KeyringEndpoints(EndpointGroup):
         """Returns the gossip pools of this node, in Consul's order."""
         return [pool for pool in (WAN, LAN) if pool in (await self._backends.gossip.get_status()).pools]
 
-    async def _run_in_pools(self, pools: Sequence[str], operation: Callable[[str], Awaitable[Outcome]]) -> list[Outcome]:
+    async def _run_in_pools[Outcome: KeyList | KeyChange](
+        self, pools: Sequence[str], operation: Callable[[str], Awaitable[Outcome]]
+    ) -> list[Outcome]:
         return _raise_if_failed(await asyncio.gather(*(self._run_in_pool(pool, operation) for pool in pools)))
 
-    async def _run_in_pool(self, pool: str, operation: Callable[[str], Awaitable[Outcome]], datacenter: str = "") -> Outcome | _Problems:
+    async def _run_in_pool[Outcome: KeyList | KeyChange](
+        self, pool: str, operation: Callable[[str], Awaitable[Outcome]], datacenter: str = ""
+    ) -> Outcome | _Problems:
         label = "WAN" if pool == WAN else f"{datacenter or self._settings.datacenter} (LAN)"
         try:
             outcome = await operation(pool)
@@ -179,7 +181,7 @@ class _Problems(Struct, frozen=True):
     lines: Sequence[str]
 
 
-def _raise_if_failed(outcomes: Sequence[Outcome | _Problems]) -> list[Outcome]:
+def _raise_if_failed[Outcome: KeyList | KeyChange](outcomes: Sequence[Outcome | _Problems]) -> list[Outcome]:
     """Returns the outcome in each pool. Raises 500 if the operation failed at any member; it stays in effect at the others."""
     done: list[Outcome] = []
     problems: list[str] = []

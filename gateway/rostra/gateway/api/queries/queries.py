@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import nullcontext
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -24,8 +24,6 @@ from rostra.gateway.http.encoding import encode_json, join_list
 from rostra.gateway.http.request import Request, is_set
 from rostra.gateway.http.response import DONE, Header, HttpError, HttpResponse, filtered_if
 from rostra.gateway.reads.reads import CONSISTENCY_HEADERS, contact_headers
-
-T = TypeVar("T")
 
 NO_INDEX: Final = 1
 """The index of responses that do not block."""
@@ -130,14 +128,14 @@ class QueryEndpoints(EndpointGroup):
             return False
         return True
 
-    async def _write(self, request: Request, call: Callable[[QueryClient], Awaitable[T]]) -> T:
+    async def _write[T](self, request: Request, call: Callable[[QueryClient], Awaitable[T]]) -> T:
         """Performs a write and returns its result. If the catalog rejects it, the status is 500, as in Consul."""
         try:
             return await call(self._backends.queries.of(self._remote_datacenter(request)))
         except (BadRequest, Conflict, NotFound) as error:
             raise HttpError(500, str(error)) from error
 
-    async def _read(self, request: Request, call: Callable[[QueryClient], Awaitable[T]], options: ReadOptions) -> T:
+    async def _read[T](self, request: Request, call: Callable[[QueryClient], Awaitable[T]], options: ReadOptions) -> T:
         """Performs a read and returns its result. A blocking query occupies one of the shared query slots."""
         with self._query_slots if options.wait_index else nullcontext():
             try:

@@ -2,7 +2,6 @@
 null, unless they were written as empty."""
 
 from collections.abc import Mapping, Sized
-from typing import TypeVar
 
 from msgspec import UNSET, Raw, Struct, UnsetType, field
 
@@ -13,8 +12,6 @@ from rostra.common.model.queries import PreparedQuery
 from rostra.common.role_clients.queries import QueryResult
 from rostra.gateway.api.discovery.records import CheckRecord, NodeRecord, ServiceRecord, check_record, node_record, service_record
 from rostra.gateway.http.encoding import encode_json, join_list
-
-S = TypeVar("S", bound=Sized)
 
 
 class TemplateRecord(Struct, rename="pascal"):
@@ -110,7 +107,7 @@ class ExplainedRecord(Struct, rename="pascal"):
 def query_record(query: PreparedQuery) -> QueryRecord:
     template, service = query.template, query.service
 
-    def or_null(name: str, items: S) -> S | None:
+    def or_null[S: Sized](name: str, items: S) -> S | None:
         return items if len(items) or name in service.written_empty else None
 
     targets = or_null("Targets", [TargetRecord("", name) for name in service.failover.targets])

@@ -4,7 +4,7 @@ This module checks only the shape of the JSON. The catalog validates the definit
 """
 
 import re
-from typing import Annotated, ClassVar, Final, TypeAlias
+from typing import Annotated, ClassVar, Final
 
 from msgspec import Meta, field
 
@@ -23,7 +23,7 @@ _TENANCY_FIELDS: Final = {
     "samenessgroup": "rostra has no sameness groups",
 }
 
-Int64: TypeAlias = Annotated[int, Meta(ge=-(2**63), le=2**63 - 1)]
+Int64 = Annotated[int, Meta(ge=-(2**63), le=2**63 - 1)]
 
 
 class TargetBody(Body):

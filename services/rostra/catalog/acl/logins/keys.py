@@ -1,7 +1,7 @@
 """Parses the public keys that verify JWT signatures, from PEM text or from a JWK Set (RFC 7517). The module performs no I/O."""
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import jwt
 from cryptography import x509
@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from rostra.errors import BadRequest
 
-PublicKey: TypeAlias = RSAPublicKey | EllipticCurvePublicKey | Ed25519PublicKey
+PublicKey = RSAPublicKey | EllipticCurvePublicKey | Ed25519PublicKey
 
 _PUBLIC: Final = ("kty", "crv", "n", "e", "x", "y")
 """The members of a JWK that make up the public key (RFC 7518, section 6)."""

@@ -3,7 +3,7 @@
 import asyncio
 import re
 from base64 import b64encode
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncGenerator, Mapping
 from contextlib import asynccontextmanager
 from typing import Any, Final
 from urllib.parse import quote, urlencode
@@ -44,7 +44,7 @@ class ProviderRequests:
         """The client authentication method that the provider last accepted."""
 
     @asynccontextmanager
-    async def timed_request(self, request: str, deadline: float) -> AsyncIterator[None]:
+    async def timed_request(self, request: str, deadline: float) -> AsyncGenerator[None]:
         """Limits a request to the deadline, and adds its name to its errors."""
         failed = f"the {request} request to the provider {self._issuer} failed"
         try:

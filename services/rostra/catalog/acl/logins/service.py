@@ -2,7 +2,7 @@
 with *links*: the policies, roles and identities that the rules grant."""
 
 import logging
-from collections.abc import AsyncIterator, Callable, Hashable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Hashable, Mapping, Sequence
 from contextlib import asynccontextmanager, nullcontext
 from typing import Final
 
@@ -89,7 +89,7 @@ class Logins:
         return method, replace(links, name=links.name or person.name, account=person.account), person.meta
 
     @asynccontextmanager
-    async def _attempt(self, name: str, credentials: Hashable, source: str) -> AsyncIterator[AuthMethod]:
+    async def _attempt(self, name: str, credentials: Hashable, source: str) -> AsyncGenerator[AuthMethod]:
         """Wraps a verification: rate-limits failures, and counts the outcome."""
         async with self._failures.attempt(source, (name, credentials)) if source else nullcontext():
             method, outcome = self._method(name), "failed"

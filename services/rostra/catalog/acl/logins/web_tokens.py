@@ -5,7 +5,7 @@ error is a bug in rostra or a library, and says nothing about the token.
 """
 
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any, Final
 
@@ -27,7 +27,7 @@ _INDEX: Final = re.compile(r"0|[1-9][0-9]{0,17}")
 _KNOWN_ALGORITHMS: Final = (*ALGORITHMS, EDDSA, "HS256", "HS384", "HS512")
 _SIGNATURES: Final = jwt.PyJWS()
 
-Claims = dict[str, Any]
+type Claims = dict[str, Any]
 
 
 class Unreadable(Struct, frozen=True):
@@ -83,7 +83,7 @@ def missing_claims(claims: Claims, settings: JwtSettings) -> list[str]:
 
 
 @contextmanager
-def _parsing() -> Iterator[None]:
+def _parsing() -> Generator[None]:
     """Converts the errors that PyJWT raises for a malformed token to ``PermissionDenied``."""
     try:
         yield

@@ -131,7 +131,7 @@ class BatchStream:
         finally:
             self._finish_call(number, is_done=is_done)
 
-    async def stream_responses(self, path: str, request: bytes) -> AsyncGenerator[bytes, None]:
+    async def stream_responses(self, path: str, request: bytes) -> AsyncGenerator[bytes]:
         """Yields the responses of a streaming method that finishes on its own. The first responses arrive together. The caller must start
         reading immediately."""
         number, is_done = self._start_call(path, request, 0.0), False
@@ -240,7 +240,7 @@ class BatchStream:
         if self._cancelled or self.is_retired:
             self._wake_sender.set()
 
-    async def _fetch_rest(self, ticket: bytes, timeout_s: float | None) -> AsyncGenerator[bytes, None]:
+    async def _fetch_rest(self, ticket: bytes, timeout_s: float | None) -> AsyncGenerator[bytes]:
         """Yields the responses that did not fit into a call's result. ``ticket`` is the server's handle for them."""
         call = None
         try:

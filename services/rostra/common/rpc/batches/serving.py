@@ -39,7 +39,7 @@ MAX_RUNNING: Final = 10_000
 """The most calls in progress on all streams of a listener. It equals the listener's limit of direct calls."""
 TICKET_BYTES: Final = 16
 
-Metadata = tuple[tuple[str, Any], ...]
+type Metadata = tuple[tuple[str, Any], ...]
 
 
 def with_batches(handlers: Handlers, services: Collection[str]) -> Handlers:

@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import math
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from rostra.consensus.core.model import PeerId
 from rostra.consensus.etcd.keys import Server
@@ -26,8 +26,8 @@ DEBOUNCE_S: Final = 3.0
 RETRY_S: Final = 0.1
 """Pause between two rounds while commands are waiting for a successful one."""
 
-GetStatus: TypeAlias = Callable[[PeerId, float], Awaitable[consensus_pb2.ConsensusServiceGetStatusResponse]]
-Responses: TypeAlias = Mapping[str, consensus_pb2.ServerContacts]
+type GetStatus = Callable[[PeerId, float], Awaitable[consensus_pb2.ConsensusServiceGetStatusResponse]]
+type Responses = Mapping[str, consensus_pb2.ServerContacts]
 """The responses of one round, by process ID (with etcd, a server's ``store_id`` is the ID of its process). In each, ``silent`` lists the
 processes that did not respond to the responder's last poll, and ``met`` the servers that are or were in its gossip pool."""
 

@@ -3,7 +3,7 @@
 import asyncio
 import json
 import ssl
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -71,7 +71,7 @@ class Provider:
 
 
 @asynccontextmanager
-async def provider(directory: Path | None = None) -> AsyncIterator[Provider]:
+async def provider(directory: Path | None = None) -> AsyncGenerator[Provider]:
     """Started, on a loopback address. With ``directory``, it speaks TLS, and its certificate is there."""
     made, context = Provider(), None
     if directory is not None:
