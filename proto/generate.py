@@ -1,12 +1,11 @@
 """Makes the Python stubs beside the .proto files; ``--check`` fails when those committed differ.
 
-Stubs need a protobuf and a grpcio that are as new as their compiler, so the compiler is an old one. uv runs it in an environment of its
-own, because it would hold back protobuf here. Needs uv and mypy-protobuf from the ``dev`` dependency group.
+Stubs need a protobuf and a grpcio that are as new as their compiler, so a newer grpcio-tools also raises these lower bounds in
+``pyproject.toml``. Needs grpcio-tools and mypy-protobuf from the ``dev`` dependency group.
 """
 
 import argparse
 import filecmp
-import importlib.util
 import subprocess
 import sys
 import sysconfig
@@ -15,17 +14,12 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent
 PACKAGES = (Path("rostra/v1"), Path("rostra/envoy/v3"), Path("rostra/etcd"), Path("rostra/standard"))
-# protoc 26.1. Older ones do not call add_registered_method_handlers, which rostra.common.rpc.handlers needs. The stubs of newer ones check
-# the version of protobuf, and some releases of protobuf 6 then warn of their age.
-COMPILER = ("--with=grpcio-tools==1.64.1", "--python=>=3.11,<3.13")  # it has no wheels for newer Pythons
 
 
 def generate(output: Path) -> None:
     """Writes all stubs into ``output``, in the folders of their packages."""
     sources = sorted(str(path.relative_to(ROOT)) for package in PACKAGES for path in (ROOT / package).glob("*.proto"))
-    if importlib.util.find_spec("uv") is None:
-        raise SystemExit("proto/generate.py needs uv: pip install uv")
-    protoc = [sys.executable, "-m", "uv", "run", "--quiet", "--isolated", "--no-project", *COMPILER, "python", "-m", "grpc_tools.protoc"]
+    protoc = [sys.executable, "-m", "grpc_tools.protoc"]
     plugins = [f"--plugin={Path(sysconfig.get_path('scripts')) / name}" for name in ("protoc-gen-mypy", "protoc-gen-mypy_grpc")]
     outputs = [f"--{kind}={output}" for kind in ("python_out", "grpc_python_out", "mypy_out", "mypy_grpc_out")]
     code = subprocess.run([*protoc, f"-I{ROOT}", *plugins, *outputs, *sources], check=False).returncode

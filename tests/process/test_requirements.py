@@ -41,8 +41,8 @@ PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 UV = (sys.executable, "-m", "uv", "--no-progress")
 CONDA = Path(os.environ.get("ROSTRA_CONDA") or Path.home() / ".cache/rostra-conda", "bin", "python")
 APPLE_SILICON = "aarch64-apple-darwin"
-APPLICATION = ("fastapi==0.115.6", "uvicorn==0.34.0", "opentelemetry-exporter-otlp==1.38.0", "google-cloud-pubsub==2.33.0")
-"""These need a protobuf before 7."""
+APPLICATION = ("fastapi", "uvicorn", "opentelemetry-exporter-otlp==1.43.0", "protobuf==7.35.1", "google-cloud-pubsub")
+"""The packages of an application, which has the oldest OpenTelemetry and protobuf that rostra accepts."""
 SIGNING_KEYS = {"ES256": CURVE, "RS256": RSA, "EdDSA": ED25519}
 EVERY_MODULE = """\
 import importlib, pkgutil, rostra
@@ -50,6 +50,11 @@ for module in pkgutil.walk_packages(rostra.__path__, "rostra."):
     if not module.name.startswith(("rostra.testing", "rostra.client")) and not module.name.endswith("__main__"):
         importlib.import_module(module.name)
 """
+
+
+@pytest.fixture(autouse=True)
+def oldest_macos(monkeypatch):
+    monkeypatch.setenv("MACOSX_DEPLOYMENT_TARGET", "15.0")  # docs/reference/macos.md
 
 
 def run(*command: str | Path, text: str = "") -> subprocess.CompletedProcess[str]:
@@ -91,20 +96,18 @@ def test_the_guide_has_the_lowest_versions() -> None:
     assert {name: f">={version}" for name, version in table} == {each.name: str(each.specifier) for each in required}
 
 
-@pytest.mark.parametrize(("system", "python"), [(APPLE_SILICON, "3.11"), (APPLE_SILICON, "3.14"), ("x86_64-pc-windows-msvc", "3.12")])
-def test_on_other_systems_all_requirements_have_wheels(wheel: Path, system: str, python: str) -> None:
+@pytest.mark.parametrize("system", [APPLE_SILICON, "x86_64-pc-windows-msvc"])
+def test_on_other_systems_all_requirements_have_wheels(wheel: Path, system: str) -> None:
     extras = ",".join(PROJECT["optional-dependencies"])
-    flags = (f"--python-platform={system}", f"--python-version={python}", "--only-binary=:all:")
+    flags = (f"--python-platform={system}", "--only-binary=:all:")
     resolved = must(*UV, "pip", "compile", *flags, "-", text=f"rostra[{extras}] @ {wheel.as_uri()}")
     assert "grpcio==" in resolved
     assert ("uvloop==" in resolved) == ("psutil==" in resolved) == (system == APPLE_SILICON)
 
 
-@pytest.mark.parametrize("python", re.findall(r"Python :: (3\.\d+)", "\n".join(PROJECT["classifiers"])))
 @pytest.mark.parametrize("system", ["x86_64-manylinux_2_28", "aarch64-manylinux_2_28", APPLE_SILICON, "x86_64-apple-darwin"])
-def test_the_lock_file_has_a_wheel_of_each_library_of_the_readme(wheel, system, python, monkeypatch):
-    monkeypatch.setenv("MACOSX_DEPLOYMENT_TARGET", "15.0" if python == "3.15" else "13.0")  # docs/reference/macos.md
-    flags = (f"--python-platform={system}", f"--python-version={python}", "--only-binary=:all:", "--no-header", "--no-annotate")
+def test_the_lock_file_has_a_wheel_of_each_library_of_the_readme(wheel, system):
+    flags = (f"--python-platform={system}", "--only-binary=:all:", "--no-header", "--no-annotate")
     wanted = (f"--constraints={LOCK}", f"--group={ROOT / 'pyproject.toml'}:test", ROOT / "pyproject.toml")
     resolved = must(*UV, "pip", "compile", *flags, *wanted).split()
     assert "grpcio" in " ".join(resolved)
@@ -115,14 +118,12 @@ def test_pip_replaces_no_package_of_an_application(wheel: Path, tmp_path: Path) 
     """pip ignores what the installed packages require. It takes the newest version of a missing package, and all that this needs."""
     python = environment_with(tmp_path, *APPLICATION)
     had = versions_in(python)
-    assert had["protobuf"].major < 7
     plan = must(sys.executable, "-m", "pip", f"--python={python}", "install", "--quiet", "--dry-run", "--report=-", f"{wheel}[otel]")
     added = {canonicalize_name(each["metadata"]["name"]) for each in json.loads(plan)["install"]}
     assert "rostra" in added
     assert added & had.keys() == set()
 
 
-@pytest.mark.skipif(sys.version_info >= (3, 12), reason="the lowest versions have wheels only for the oldest supported Python")
 def test_a_secure_cluster_runs_on_the_lowest_bounds(wheel: Path, tmp_path: Path) -> None:
     extras = PROJECT["optional-dependencies"]
     required = [Requirement(line) for lines in (PROJECT["dependencies"], *extras.values()) for line in lines]

@@ -5,10 +5,8 @@ import warnings
 
 from rostra.v1 import acl_pb2 as rostra_dot_v1_dot_acl__pb2
 
-GRPC_GENERATED_VERSION = '1.64.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
-EXPECTED_ERROR_RELEASE = '1.65.0'
-SCHEDULED_RELEASE_DATE = 'June 25, 2024'
 _version_not_supported = False
 
 try:
@@ -18,19 +16,16 @@ except ImportError:
     _version_not_supported = True
 
 if _version_not_supported:
-    warnings.warn(
+    raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in rostra/v1/acl_pb2_grpc.py depends on'
+        + ' but the generated code in rostra/v1/acl_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
-        + f' This warning will become an error in {EXPECTED_ERROR_RELEASE},'
-        + f' scheduled for release on {SCHEDULED_RELEASE_DATE}.',
-        RuntimeWarning
     )
 
 
-class AclServiceStub(object):
+class AclServiceStub:
     """AclService reads and writes ACL records, and finds what a token links to. It is served by the catalog on servers.
     """
 
@@ -132,7 +127,7 @@ class AclServiceStub(object):
                 _registered_method=True)
 
 
-class AclServiceServicer(object):
+class AclServiceServicer:
     """AclService reads and writes ACL records, and finds what a token links to. It is served by the catalog on servers.
     """
 
@@ -370,7 +365,7 @@ def add_AclServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class AclService(object):
+class AclService:
     """AclService reads and writes ACL records, and finds what a token links to. It is served by the catalog on servers.
     """
 

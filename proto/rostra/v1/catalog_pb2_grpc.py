@@ -5,10 +5,8 @@ import warnings
 
 from rostra.v1 import catalog_pb2 as rostra_dot_v1_dot_catalog__pb2
 
-GRPC_GENERATED_VERSION = '1.64.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
-EXPECTED_ERROR_RELEASE = '1.65.0'
-SCHEDULED_RELEASE_DATE = 'June 25, 2024'
 _version_not_supported = False
 
 try:
@@ -18,19 +16,16 @@ except ImportError:
     _version_not_supported = True
 
 if _version_not_supported:
-    warnings.warn(
+    raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in rostra/v1/catalog_pb2_grpc.py depends on'
+        + ' but the generated code in rostra/v1/catalog_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
-        + f' This warning will become an error in {EXPECTED_ERROR_RELEASE},'
-        + f' scheduled for release on {SCHEDULED_RELEASE_DATE}.',
-        RuntimeWarning
     )
 
 
-class CatalogServiceStub(object):
+class CatalogServiceStub:
     """CatalogService reads and writes the catalog. It is public (port 8502). A read of something that does not exist returns an empty list. A
     refused write changes nothing, and its error names the field. A list larger than 4 MiB requires pagination ("paged"). Each page is read
     when it is requested. An entry that exists throughout appears in exactly one page.
@@ -154,7 +149,7 @@ class CatalogServiceStub(object):
                 _registered_method=True)
 
 
-class CatalogServiceServicer(object):
+class CatalogServiceServicer:
     """CatalogService reads and writes the catalog. It is public (port 8502). A read of something that does not exist returns an empty list. A
     refused write changes nothing, and its error names the field. A list larger than 4 MiB requires pagination ("paged"). Each page is read
     when it is requested. An entry that exists throughout appears in exactly one page.
@@ -441,7 +436,7 @@ def add_CatalogServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class CatalogService(object):
+class CatalogService:
     """CatalogService reads and writes the catalog. It is public (port 8502). A read of something that does not exist returns an empty list. A
     refused write changes nothing, and its error names the field. A list larger than 4 MiB requires pagination ("paged"). Each page is read
     when it is requested. An entry that exists throughout appears in exactly one page.

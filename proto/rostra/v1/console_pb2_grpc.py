@@ -5,10 +5,8 @@ import warnings
 
 from rostra.v1 import console_pb2 as rostra_dot_v1_dot_console__pb2
 
-GRPC_GENERATED_VERSION = '1.64.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
-EXPECTED_ERROR_RELEASE = '1.65.0'
-SCHEDULED_RELEASE_DATE = 'June 25, 2024'
 _version_not_supported = False
 
 try:
@@ -18,19 +16,16 @@ except ImportError:
     _version_not_supported = True
 
 if _version_not_supported:
-    warnings.warn(
+    raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in rostra/v1/console_pb2_grpc.py depends on'
+        + ' but the generated code in rostra/v1/console_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
-        + f' This warning will become an error in {EXPECTED_ERROR_RELEASE},'
-        + f' scheduled for release on {SCHEDULED_RELEASE_DATE}.',
-        RuntimeWarning
     )
 
 
-class ConsoleServiceStub(object):
+class ConsoleServiceStub:
     """ConsoleService serves the queries of the web console, of "rostra explain" and of "rostra changes". The servers' catalog calculates the
     results, so a client gets only the rows that it shows. Every list contains only what the caller's token may read.
 
@@ -96,7 +91,7 @@ class ConsoleServiceStub(object):
                 _registered_method=True)
 
 
-class ConsoleServiceServicer(object):
+class ConsoleServiceServicer:
     """ConsoleService serves the queries of the web console, of "rostra explain" and of "rostra changes". The servers' catalog calculates the
     results, so a client gets only the rows that it shows. Every list contains only what the caller's token may read.
 
@@ -235,7 +230,7 @@ def add_ConsoleServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class ConsoleService(object):
+class ConsoleService:
     """ConsoleService serves the queries of the web console, of "rostra explain" and of "rostra changes". The servers' catalog calculates the
     results, so a client gets only the rows that it shows. Every list contains only what the caller's token may read.
 

@@ -5,10 +5,8 @@ import warnings
 
 from rostra.v1 import maintenance_pb2 as rostra_dot_v1_dot_maintenance__pb2
 
-GRPC_GENERATED_VERSION = '1.64.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
-EXPECTED_ERROR_RELEASE = '1.65.0'
-SCHEDULED_RELEASE_DATE = 'June 25, 2024'
 _version_not_supported = False
 
 try:
@@ -18,19 +16,16 @@ except ImportError:
     _version_not_supported = True
 
 if _version_not_supported:
-    warnings.warn(
+    raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in rostra/v1/maintenance_pb2_grpc.py depends on'
+        + ' but the generated code in rostra/v1/maintenance_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
-        + f' This warning will become an error in {EXPECTED_ERROR_RELEASE},'
-        + f' scheduled for release on {SCHEDULED_RELEASE_DATE}.',
-        RuntimeWarning
     )
 
 
-class MaintenanceServiceStub(object):
+class MaintenanceServiceStub:
     """MaintenanceService forwards a maintenance request (an order) to a node's agent. It is available on every agent, and handled by the
     leader.
     """
@@ -58,7 +53,7 @@ class MaintenanceServiceStub(object):
                 _registered_method=True)
 
 
-class MaintenanceServiceServicer(object):
+class MaintenanceServiceServicer:
     """MaintenanceService forwards a maintenance request (an order) to a node's agent. It is available on every agent, and handled by the
     leader.
     """
@@ -112,7 +107,7 @@ def add_MaintenanceServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class MaintenanceService(object):
+class MaintenanceService:
     """MaintenanceService forwards a maintenance request (an order) to a node's agent. It is available on every agent, and handled by the
     leader.
     """

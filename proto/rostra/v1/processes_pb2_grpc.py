@@ -5,10 +5,8 @@ import warnings
 
 from rostra.v1 import processes_pb2 as rostra_dot_v1_dot_processes__pb2
 
-GRPC_GENERATED_VERSION = '1.64.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
-EXPECTED_ERROR_RELEASE = '1.65.0'
-SCHEDULED_RELEASE_DATE = 'June 25, 2024'
 _version_not_supported = False
 
 try:
@@ -18,19 +16,16 @@ except ImportError:
     _version_not_supported = True
 
 if _version_not_supported:
-    warnings.warn(
+    raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in rostra/v1/processes_pb2_grpc.py depends on'
+        + ' but the generated code in rostra/v1/processes_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
-        + f' This warning will become an error in {EXPECTED_ERROR_RELEASE},'
-        + f' scheduled for release on {SCHEDULED_RELEASE_DATE}.',
-        RuntimeWarning
     )
 
 
-class NodeServiceStub(object):
+class NodeServiceStub:
     """NodeService lists the processes of the queried node. It is public (port 8502), and responds while other roles are down.
     """
 
@@ -47,7 +42,7 @@ class NodeServiceStub(object):
                 _registered_method=True)
 
 
-class NodeServiceServicer(object):
+class NodeServiceServicer:
     """NodeService lists the processes of the queried node. It is public (port 8502), and responds while other roles are down.
     """
 
@@ -74,7 +69,7 @@ def add_NodeServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class NodeService(object):
+class NodeService:
     """NodeService lists the processes of the queried node. It is public (port 8502), and responds while other roles are down.
     """
 
@@ -106,7 +101,7 @@ class NodeService(object):
             _registered_method=True)
 
 
-class ProcessServiceStub(object):
+class ProcessServiceStub:
     """ProcessService is offered by the process with the gossip role, only to the other processes of its node.
     """
 
@@ -133,7 +128,7 @@ class ProcessServiceStub(object):
                 _registered_method=True)
 
 
-class ProcessServiceServicer(object):
+class ProcessServiceServicer:
     """ProcessService is offered by the process with the gossip role, only to the other processes of its node.
     """
 
@@ -184,7 +179,7 @@ def add_ProcessServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class ProcessService(object):
+class ProcessService:
     """ProcessService is offered by the process with the gossip role, only to the other processes of its node.
     """
 
@@ -270,7 +265,7 @@ class ProcessService(object):
             _registered_method=True)
 
 
-class RoleServiceStub(object):
+class RoleServiceStub:
     """RoleService reports the roles of a server to other nodes. It is served only on the server port (8300).
     """
 
@@ -287,7 +282,7 @@ class RoleServiceStub(object):
                 _registered_method=True)
 
 
-class RoleServiceServicer(object):
+class RoleServiceServicer:
     """RoleService reports the roles of a server to other nodes. It is served only on the server port (8300).
     """
 
@@ -314,7 +309,7 @@ def add_RoleServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class RoleService(object):
+class RoleService:
     """RoleService reports the roles of a server to other nodes. It is served only on the server port (8300).
     """
 

@@ -13,7 +13,6 @@ from google.protobuf.descriptor import FieldDescriptor, MethodDescriptor
 
 import rostra.v1
 from rostra.common.listener.who_may_call import SERVICES_BY_ROLE, ListenerKind, offered
-from rostra.common.rpc.fields import is_repeated
 from rostra.v1 import catalog_pb2, command_pb2, common_pb2
 
 from ...unit.gossip.hostile import mutate
@@ -143,7 +142,7 @@ class _Filler:
                     getattr(made, field.name)[self._value(key, depth)] = self._value(value, depth)
                 else:
                     getattr(made, field.name)[self._value(key, depth)].CopyFrom(self._value(value, depth))
-        elif is_repeated(field):
+        elif field.is_repeated:
             getattr(made, field.name).extend([self._value(field, depth) for _ in range(count)])
         elif field.message_type is not None:
             getattr(made, field.name).CopyFrom(self._value(field, depth))

@@ -17,7 +17,6 @@ from google.protobuf.descriptor import Descriptor, FieldDescriptor, MethodDescri
 from google.protobuf.message_factory import GetMessageClass
 
 import rostra.v1
-from rostra.common.rpc.fields import is_repeated
 from tests.support.ports import free_port
 from tests.support.pressure import stretched
 from tests.support.waiting import eventually
@@ -199,7 +198,7 @@ def filled(message: Descriptor, text: str, depth: int = 0) -> dict[str, Any]:
         else:
             continue
         if value:
-            fields[field.name] = [value] if is_repeated(field) else value
+            fields[field.name] = [value] if field.is_repeated else value
     return fields
 
 

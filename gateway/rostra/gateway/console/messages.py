@@ -9,7 +9,6 @@ from google.protobuf.descriptor import Descriptor, EnumDescriptor, FieldDescript
 from google.protobuf.message import Message
 
 from rostra.common.loop.time_slices import in_slices, start_request
-from rostra.common.rpc.fields import is_repeated
 
 type Fields = dict[str, Any]
 type Converter = Callable[[Any], Any]
@@ -58,7 +57,7 @@ def _converter(field: FieldDescriptor) -> Converter | None:
         convert = lambda number: words.get(number, "")  # noqa: E731 (a newer server may know more values)
     elif field.type == FieldDescriptor.TYPE_BYTES:
         convert = key_text
-    if not is_repeated(field):
+    if not field.is_repeated:
         return convert
     return list if convert is None else lambda values: [convert(value) for value in values]
 

@@ -10,7 +10,6 @@ from typing import Any, Final, NamedTuple
 
 from google.protobuf.message import Message
 
-from rostra.common.rpc.fields import is_repeated
 from rostra.errors import BadRequest, PermissionDenied
 from rostra.v1 import catalog_stream_pb2 as pb
 
@@ -115,7 +114,7 @@ def _filter(message: Any, member: str) -> None:
         if field.name not in FIELDS[name].kept:
             message.ClearField(field.name)
         elif field.message_type is not None and not field.message_type.GetOptions().map_entry:
-            items = value if is_repeated(field) else (value,)
+            items = value if field.is_repeated else (value,)
             if len(items) > MAX_ITEMS:
                 raise BadRequest(f"{field.name} exceeds the limit of {MAX_ITEMS} items", field=field.name)
             for item in items:

@@ -30,8 +30,7 @@ def take_all_wake_ups(loop: asyncio.AbstractEventLoop) -> None:
 
 
 def _is_method_of_grpc(function: object) -> bool:
-    """Whether the function is a method of a gRPC object. It checks the object's class, because before grpcio 1.66 the method itself is
-    built in, and names no module."""
+    """Whether the function is a method of a gRPC object."""
     return type(getattr(function, "__self__", None)).__module__.startswith("grpc.")
 
 

@@ -4,7 +4,6 @@
 ``long_calls``      limits the bytes of long requests in long-running calls
 ``request_lists``   counts the lists in a request before it is converted
 ``request_fields``  finds the field of a request that an error is about
-``fields``          reads the descriptor of a field in every version of protobuf
 ``wrapping``        helpers that put further checks in front of a listener's methods
 ``health``          ``grpc.health.v1``, which every listener serves
 ``batches``         short calls, several in one message

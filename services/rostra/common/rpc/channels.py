@@ -19,8 +19,6 @@ from rostra.errors import BadRequest
 WINDOW_BYTES: Final = 4 << 20
 """The HTTP/2 flow control window: how much a server may send unacknowledged. It is fixed, because with gRPC's automatic sizing, an idle
 agent would send a ping for every server heartbeat that it receives."""
-HAS_FIXED_WINDOW: Final = tuple(map(int, grpc.__version__.split(".")[:2])) >= (1, 86)
-"""Whether ``WINDOW_BYTES`` is used. An older grpcio may apply the size only to streams, and leave the connection at 64 KiB (1.64 does)."""
 DEAD_PEER_TIMEOUT_S: Final = 4.0
 """A connection between roles is closed if the other host acknowledges nothing for this long. The role may have moved."""
 
@@ -44,7 +42,8 @@ OPTIONS: Final = (
     # A connection without calls is closed, because etcd and rostra 0.5 permit no pings on it. gRPC checks once per interval whether there
     # was a call, so it closes the connection within twice this time. The next call connects again.
     ("grpc.client_idle_timeout_ms", QUIET_S * 1000 // 2),
-    *((("grpc.http2.bdp_probe", 0), ("grpc.http2.lookahead_bytes", WINDOW_BYTES)) if HAS_FIXED_WINDOW else ()),
+    ("grpc.http2.bdp_probe", 0),
+    ("grpc.http2.lookahead_bytes", WINDOW_BYTES),
     ("grpc.enable_http_proxy", 0),
     # After a failed connection, a name is resolved again. By default that happens at most every 30 s.
     ("grpc.dns_min_time_between_resolutions_ms", 1000),

@@ -11,8 +11,6 @@ from typing import Any, Final
 
 from google.protobuf import descriptor_pool, message_factory
 
-from rostra.common.rpc.fields import is_repeated
-
 _OTHER_NAMES: Final = {
     "BindVars": ("template_variable",),
     "BootstrapSecret": ("secret_id",),
@@ -82,12 +80,12 @@ def _follow(message: Any, path: _Path, indexes: Sequence[str | None]) -> tuple[i
     for field, index in zip(path, indexes, strict=True):
         names.append(field.name)
         value = getattr(message, field.name)
-        if is_repeated(field) and index and not _is_map(field):
+        if field.is_repeated and index and not _is_map(field):
             names[-1] += f"[{index}]"
             value = value[int(index) : int(index) + 1]
         if len(names) == len(path):
             break
-        if not is_repeated(field):
+        if not field.is_repeated:
             absent += not message.HasField(field.name)
             message = value
         elif len(value) == 1 or index:

@@ -7,7 +7,6 @@ from typing import Any, Final, NamedTuple
 from google.protobuf.message import Message
 
 from rostra.common.model.list_limits import LOWEST_LIMIT, MAX_ITEMS, MAX_LOCAL_CHECKS, ItemCounter
-from rostra.common.rpc.fields import is_repeated
 
 NOT_COUNTED: Final = (
     # Between servers. Their messages carry the log, which is never refused.
@@ -76,8 +75,8 @@ def _fields(kind: Any) -> tuple[_Field, ...]:
         inner = field.message_type
         is_map = inner is not None and inner.GetOptions().map_entry
         has_lists = _has_lists(inner.fields_by_name["value"].message_type if is_map else inner)
-        if is_repeated(field) or has_lists:
-            found.append(_Field(field.name, LOWER_LIMITS.get(field.full_name, MAX_ITEMS) if is_repeated(field) else 0, has_lists, is_map))
+        if field.is_repeated or has_lists:
+            found.append(_Field(field.name, LOWER_LIMITS.get(field.full_name, MAX_ITEMS) if field.is_repeated else 0, has_lists, is_map))
     return tuple(found)
 
 
@@ -85,4 +84,4 @@ def _fields(kind: Any) -> tuple[_Field, ...]:
 def _has_lists(kind: Any, outer: tuple[Any, ...] = ()) -> bool:
     if kind is None or kind in outer:
         return False
-    return any(is_repeated(field) or _has_lists(field.message_type, (*outer, kind)) for field in kind.fields)
+    return any(field.is_repeated or _has_lists(field.message_type, (*outer, kind)) for field in kind.fields)

@@ -28,7 +28,6 @@ from rostra.common.model.queries import PreparedQuery, QueryFailover, ServiceQue
 from rostra.common.model.servers import Datacenter
 from rostra.common.rpc.caller import CLIENT, LINK_KEY, TOKEN, acting_for
 from rostra.common.rpc.channels import MetadataChannel, connect
-from rostra.common.rpc.fields import is_repeated
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.hello import make_hello
 from rostra.common.rpc.status import error_from_rpc
@@ -184,7 +183,7 @@ def mark(message: Any, secret: str) -> None:
     for field in message.DESCRIPTOR.fields:
         if PRIVATE & {field.name, f"{message.DESCRIPTOR.name}.{field.name}"}:
             setattr(message, field.name, secret)
-        elif is_message(field) and not is_repeated(field) and (field.containing_oneof is None or field.name == "hello"):
+        elif is_message(field) and not field.is_repeated and (field.containing_oneof is None or field.name == "hello"):
             mark(getattr(message, field.name), secret)
     if isinstance(message, pb.Topic):
         message.kind = pb.TOPIC_KIND_NODES

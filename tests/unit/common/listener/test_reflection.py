@@ -12,7 +12,6 @@ from grpc_health.v1 import health_pb2
 from grpc_reflection.v1alpha import reflection_pb2
 
 from rostra.common.listener.reflection import reflection_handlers
-from rostra.common.rpc.fields import is_repeated
 from rostra.v1 import catalog_pb2
 
 CATALOG = "rostra.v1.CatalogService"
@@ -44,7 +43,7 @@ def shape(message: Any) -> list[tuple[object, ...]]:
             field.full_name,
             field.number,
             field.type,
-            is_repeated(field),
+            field.is_repeated,
             field.containing_oneof and field.containing_oneof.name,
             field.message_type and shape(field.message_type),
             field.enum_type and [(value.name, value.number) for value in field.enum_type.values],

@@ -3,14 +3,11 @@
 import asyncio
 from contextlib import closing
 
-import pytest
-
 from rostra.common.rpc import channels
 
 PREFACE_BYTES, HEAD_BYTES, WINDOW_UPDATE, FIRST_WINDOW = 24, 9, 8, 65_535  # RFC 9113
 
 
-@pytest.mark.skipif(not channels.HAS_FIXED_WINDOW, reason="this grpcio sizes the window itself")
 async def test_the_fixed_window_is_also_that_of_the_connection():
     accepted = asyncio.Queue()
     with closing(await asyncio.start_server(lambda *streams: accepted.put_nowait(streams), "127.0.0.1", 0)) as server:
