@@ -85,8 +85,7 @@ class Settings:
 
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
-        # The same flags as in rostra.common.net.client_tls, which explains them: every Python version accepts the same certificates, and
-        # each loaded certificate is a trust anchor.
+        # The same flags as in rostra.common.net.client_tls, which explains them.
         context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
         if not _is_true(self._environ.get("CONSUL_HTTP_SSL_VERIFY", "true")):
             context.check_hostname = False

@@ -2,7 +2,6 @@
 timeout."""
 
 import asyncio
-import contextlib
 import socket
 from collections.abc import Awaitable, Callable, Sequence
 from ipaddress import ip_address
@@ -65,8 +64,7 @@ async def hang_up(writer: asyncio.StreamWriter) -> None:
             transport.close()
             await asyncio.sleep(0)  # uvloop sends at the end of a loop iteration
     finally:
-        with contextlib.suppress(AttributeError):  # asyncio of Python 3.11.2, if a TLS transport was closed twice
-            transport.abort()
+        transport.abort()
 
 
 def _kept_alive(streams: Streams) -> Streams:

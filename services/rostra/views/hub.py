@@ -207,7 +207,7 @@ class Hub:
 
     @cached_property
     def _loop(self) -> asyncio.AbstractEventLoop:
-        """The event loop. Cached, because Python 3.11 makes a system call to find it."""
+        """The event loop of the hub."""
         return asyncio.get_running_loop()
 
     @property

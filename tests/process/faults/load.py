@@ -230,9 +230,6 @@ class Load:
 
 
 async def _end(tasks: Collection[asyncio.Task[None]]) -> None:
-    """Asks again until each has ended: ``wait_for``, which libraries use, can swallow a cancellation (Python before 3.12)."""
-    pending: Collection[asyncio.Task[None]] = [task for task in tasks if not task.done()]
-    while pending:
-        for task in pending:
-            task.cancel()
-        _, pending = await asyncio.wait(pending, timeout=1.0)
+    for task in tasks:
+        task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)

@@ -55,9 +55,8 @@ def end(code: int) -> NoReturn:
 
 
 def enter(namespace: Path) -> None:
-    """setns(2), which ``os`` has from Python 3.12."""
     with namespace.open() as file:
-        call("setns", file.fileno(), 0)
+        os.setns(file)
 
 
 def call(name: str, *arguments: int) -> None:

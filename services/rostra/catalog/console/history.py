@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from rostra.catalog.console.change_lists import MILLISECOND_NS, ChangeVisibility, known_since_ms
 from rostra.catalog.core.state import CatalogState
-from rostra.catalog.store.health_summary import CRITICAL, PASSING, WARNING, State
+from rostra.catalog.store.health_summary import State
 from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.tables import Key
 from rostra.common.access.caller import Caller
@@ -31,8 +31,8 @@ class HistoryPoint(Struct, frozen=True, gc=False):
     def is_worse(self, other: HistoryPoint) -> bool:
         """Whether this point has fewer usable instances than ``other``, or equally many and more critical ones."""
         mine, others = self.counts, other.counts
-        usable, other_usable = mine[PASSING] + mine[WARNING], others[PASSING] + others[WARNING]
-        return usable < other_usable or (usable == other_usable and mine[CRITICAL] > others[CRITICAL])
+        usable, other_usable = mine[State.PASSING] + mine[State.WARNING], others[State.PASSING] + others[State.WARNING]
+        return usable < other_usable or (usable == other_usable and mine[State.CRITICAL] > others[State.CRITICAL])
 
 
 class ServiceHistory:
@@ -82,7 +82,7 @@ class ServiceHistory:
         if not self._visibility.sees_all:
             keys = [key for key in keys if self._sees(store, key)]
         faulty, counts = store.faults.among(keys), [0] * (len(State) + 1)
-        counts[PASSING] = len(keys) - len(faulty)
+        counts[State.PASSING] = len(keys) - len(faulty)
         for key in faulty:
             counts[store.faults.of_instance(key)] += 1
         return counts

@@ -22,7 +22,7 @@ from rostra.catalog.console.change_lists import ChangeVisibility, known_since_ms
 from rostra.catalog.console.rows import MILLISECOND_NS, NodeRow, ServiceRow
 from rostra.catalog.store.changes import Changes
 from rostra.catalog.store.effects import EffectKind
-from rostra.catalog.store.health_summary import CRITICAL, MAINTENANCE, WARNING, State
+from rostra.catalog.store.health_summary import State
 from rostra.common.access.caller import Caller
 
 MAX_PROBLEMS: Final = 100
@@ -87,21 +87,21 @@ class Problems:
 
     def add_service(self, row: ServiceRow) -> None:
         self._services[row.state] += 1
-        if row.state is CRITICAL:
+        if row.state is State.CRITICAL:
             self._lost[row.key] = row
             self._found.append(_service_problem(0, row))
-        elif row.state is WARNING and row.own_faults:
-            self._found.append(_service_problem(2 if CRITICAL in row.instances else 3, row))
-        elif row.state is WARNING:
+        elif row.state is State.WARNING and row.own_faults:
+            self._found.append(_service_problem(2 if State.CRITICAL in row.instances else 3, row))
+        elif row.state is State.WARNING:
             self._reduced[row.key] = row.name
-        elif row.state is MAINTENANCE:
+        elif row.state is State.MAINTENANCE:
             self._maintenance.append(_service_problem(2 if row.usable else 0, row))
 
     def add_node(self, row: NodeRow) -> None:
         self._nodes[row.state] += 1
-        if row.state in (CRITICAL, WARNING):
-            self._found.append(_node_problem(1 if row.state is CRITICAL else 3, row))
-        elif row.state is MAINTENANCE:
+        if row.state in (State.CRITICAL, State.WARNING):
+            self._found.append(_node_problem(1 if row.state is State.CRITICAL else 3, row))
+        elif row.state is State.MAINTENANCE:
             self._maintenance.append(_node_problem(1, row))
 
     def overview(self, services_on: Callable[[str], Sequence[str]]) -> Overview:
@@ -123,9 +123,9 @@ class Problems:
         if not problem.node:
             return problem
         services = services_on(problem.node)
-        if problem.state is MAINTENANCE:
+        if problem.state is State.MAINTENANCE:
             return replace(problem, instances=len(services))
-        lost = sorted(set(services) & self._lost.keys()) if problem.state is CRITICAL else ()
+        lost = sorted(set(services) & self._lost.keys()) if problem.state is State.CRITICAL else ()
         names = [self._lost[key].name for key in lost if self._lost[key].since_ms >= problem.since_ms]
         reduced = [self._reduced[key] for key in sorted(set(services) & self._reduced.keys())]
         return replace(
@@ -146,12 +146,12 @@ def gone_services(changes: Changes, existing: Container[str], caller: Caller, no
     first_ns = (now_ms - GONE_MS) * MILLISECOND_NS
     # An effect is a recent change of one record. Its ``after`` state is 0 if the record was removed.
     removals = [each for each in changes.effects if not each.after and each.time_ns >= first_ns]
-    dead = {(each.index, each.node) for each in removals if each.kind is node and each.before == CRITICAL}
+    dead = {(each.index, each.node) for each in removals if each.kind is node and each.before == State.CRITICAL}
     if not dead:
         return []
     last = {each.service.lower(): each for each in removals if each.kind is service and visibility.sees(each.node, each.service)}
     gone = [
-        Problem(0, WARNING, each.time_ns // MILLISECOND_NS, service=each.service, node=each.node)
+        Problem(0, State.WARNING, each.time_ns // MILLISECOND_NS, service=each.service, node=each.node)
         for key, each in last.items()
         if key not in existing and (each.index, each.node) in dead
     ]
@@ -166,7 +166,7 @@ def healthy_since_ms(changes: Changes, caller: Caller, now_ms: int) -> int:
     """
     visibility = ChangeVisibility(caller)
     for effect in reversed(changes.effects):
-        if effect.before in (WARNING, CRITICAL) and visibility.sees(effect.node, effect.service):
+        if effect.before in (State.WARNING, State.CRITICAL) and visibility.sees(effect.node, effect.service):
             return effect.time_ns // MILLISECOND_NS
     return known_since_ms(changes, with_keys=False, now_ms=now_ms)
 
@@ -189,6 +189,6 @@ def _service_problem(rank: int, row: ServiceRow) -> Problem:
         instances=row.total,
         reason=row.reason,
         reason_count=row.reason_count,
-        in_maintenance=row.instances.get(MAINTENANCE, 0),
+        in_maintenance=row.instances.get(State.MAINTENANCE, 0),
         failing_in_maintenance=row.failing_in_maintenance,
     )

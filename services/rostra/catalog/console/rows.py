@@ -10,25 +10,14 @@ from typing import Final, Protocol
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.catalog.store.health_summary import (
-    CHECK_PASSING,
-    CRITICAL,
-    MAINTENANCE,
-    PASSING,
-    WARNING,
-    HealthSummary,
-    State,
-    has_critical,
-    summarize_health,
-    worse,
-)
+from rostra.catalog.store.health_summary import HealthSummary, State, has_critical, summarize_health, worse
 from rostra.common.model.address_parsing import endpoint_of
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance
 
 MILLISECOND_NS: Final = 1_000_000
 SEPARATOR: Final = "\x1f"
 """Joins the parts of a row's key. This character survives URLs and JSON unchanged."""
-USABLE: Final = (PASSING, WARNING)
+USABLE: Final = (State.PASSING, State.WARNING)
 """The states in which DNS returns an instance's address by default."""
 
 
@@ -83,11 +72,11 @@ class ServiceRow(Struct, frozen=True, gc=False):
 
     def with_separate_maintenance(self) -> ServiceRow:
         """Returns the row for a reader that distinguishes maintenance from failures (``ListServiceHealthRequest.separate_maintenance``)."""
-        if MAINTENANCE not in self.instances:
+        if State.MAINTENANCE not in self.instances:
             return self
         if self.fault_count:
             return replace(self, reason=self.fault_reason, reason_count=self.fault_count)
-        return replace(self, state=MAINTENANCE)
+        return replace(self, state=State.MAINTENANCE)
 
 
 class NodeRow(Struct, frozen=True, gc=False):
@@ -161,9 +150,9 @@ class ServiceTally:
         """Adds an instance, given the health of its node (from ``summarize_node``) and its own checks."""
         self._tags.append(service.tags)
         since_ns = node.since_ns
-        if node.state is PASSING:
+        if node.state is State.PASSING:
             for check in checks:  # inlines ``summarize_health`` and ``worse``: nearly all of up to 100,000 instances are passing
-                if check.status is not CHECK_PASSING:
+                if check.status is not HealthStatus.PASSING:
                     break
                 if check.status_since_ns > since_ns:
                     since_ns = check.status_since_ns
@@ -188,10 +177,10 @@ class ServiceTally:
         self._first_ns[state] = min(since_ns, self._first_ns.get(state, since_ns))
         reason = both.reason
         self._reasons[reason] += 1
-        if state is not MAINTENANCE:
+        if state is not State.MAINTENANCE:
             self._fault_reasons[reason] += 1
-            self._own_faults += own.state is not PASSING
-        elif node.hides_critical or CRITICAL in (node.state, own.state) or (own.state is MAINTENANCE and has_critical(checks)):
+            self._own_faults += own.state is not State.PASSING
+        elif node.hides_critical or State.CRITICAL in (node.state, own.state) or (own.state is State.MAINTENANCE and has_critical(checks)):
             self._failing_in_maintenance += 1
 
     def row(self, name: str, tags: Mapping[str, int] | None = None) -> ServiceRow | None:
@@ -201,13 +190,13 @@ class ServiceTally:
         instances, it is when the earliest of them entered its state. With all passing, it is the time of the last change.
         """
         if self._passing:
-            self._instances[PASSING] = self._passing
+            self._instances[State.PASSING] = self._passing
         if not self._instances:
             return None
         state = self._state()
         since_ns = self._latest_ns
-        if state not in (PASSING, CRITICAL):
-            missing = (MAINTENANCE,) if state is MAINTENANCE else (WARNING, CRITICAL)
+        if state not in (State.PASSING, State.CRITICAL):
+            missing = (State.MAINTENANCE,) if state is State.MAINTENANCE else (State.WARNING, State.CRITICAL)
             since_ns = min(self._first_ns[each] for each in missing if each in self._first_ns)
         reason, count = _most_frequent(self._reasons)
         fault_reason, fault_count = _most_frequent(self._fault_reasons)
@@ -239,10 +228,10 @@ class ServiceTally:
         """Returns the state as clients see it. A service without a usable instance is critical, even if all instances are in
         maintenance."""
         if not any(state in self._instances for state in USABLE):
-            return CRITICAL
-        if WARNING in self._instances or CRITICAL in self._instances:
-            return WARNING
-        return MAINTENANCE if MAINTENANCE in self._instances else PASSING
+            return State.CRITICAL
+        if State.WARNING in self._instances or State.CRITICAL in self._instances:
+            return State.WARNING
+        return State.MAINTENANCE if State.MAINTENANCE in self._instances else State.PASSING
 
 
 def node_row(node: Node, standing: HealthSummary, *, serf_health: Check | None, is_server: bool, version: str) -> NodeRow:

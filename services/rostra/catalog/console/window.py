@@ -12,7 +12,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.catalog.console.rows import Row
-from rostra.catalog.store.health_summary import CRITICAL, MAINTENANCE, PASSING, WARNING, State
+from rostra.catalog.store.health_summary import State
 from rostra.common.model.conditions import Conditions
 from rostra.errors import BadRequest
 
@@ -23,7 +23,7 @@ type SortKey = tuple[int, int, str]
 """A row's position in a sort order. The last element is the row's key, so no two rows have the same sort key."""
 
 _CURSOR: Final = re.compile(r"([0-3])\.([0-9]{1,19})\.(.*)", re.DOTALL)
-_STATE_ORDER: Final = {CRITICAL: 0, WARNING: 1, MAINTENANCE: 2, PASSING: 3}
+_STATE_ORDER: Final = {State.CRITICAL: 0, State.WARNING: 1, State.MAINTENANCE: 2, State.PASSING: 3}
 """Maintenance sorts after the failures, because an operator already knows about it."""
 _ORDERS: Final[Mapping[str, Callable[[Row], SortKey]]] = {
     "worst": lambda row: (_STATE_ORDER[row.state], -row.since_ms, row.key),

@@ -15,10 +15,10 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from rostra.catalog.store.health_summary import CHECK_PASSING, PASSING, reason_of, state_of
+from rostra.catalog.store.health_summary import State, reason_of, state_of
 from rostra.catalog.store.tables import Key
 from rostra.common.model.authors import UNKNOWN, Author
-from rostra.common.model.catalog import Check, Node, Service
+from rostra.common.model.catalog import Check, HealthStatus, Node, Service
 
 type Move = tuple[str, str, int, int]
 """A state change of one instance: its service name, its ID, and its state before and after."""
@@ -26,7 +26,7 @@ FIELDS_PER_MOVE: Final = 4
 
 ABSENT: Final = 0
 """The state of something that does not exist. All other states are values of ``State``."""
-_PASSING: Final = int(PASSING)
+_PASSING: Final = int(State.PASSING)
 
 
 class EffectKind(enum.IntEnum):
@@ -35,11 +35,6 @@ class EffectKind(enum.IntEnum):
     NODE = 1
     SERVICE = 2
     CHECK = 3
-
-
-_NODE: Final = EffectKind.NODE
-_SERVICE: Final = EffectKind.SERVICE
-_CHECK: Final = EffectKind.CHECK
 
 
 class Effect(Struct, gc=False):
@@ -67,7 +62,7 @@ class Effect(Struct, gc=False):
     @property
     def moves(self) -> Iterator[Move]:
         """Returns the instances whose state changed."""
-        if self.kind is _SERVICE:
+        if self.kind is EffectKind.SERVICE:
             return iter(((self.service, self.service_id, self.before, self.after),))
         parts = iter(self.flat_moves)
         return zip(parts, parts, parts, parts, strict=True)
@@ -124,18 +119,18 @@ class FailingChecks:
 def note_node(effects: list[Effect], old: Node | None, new: Node | None) -> None:
     """Appends an effect if a node is registered or removed."""
     if old is None and new is not None:
-        effects.append(Effect(_NODE, new.name, "", "", "", ABSENT, _PASSING, new.address))
+        effects.append(Effect(EffectKind.NODE, new.name, "", "", "", ABSENT, _PASSING, new.address))
     elif old is not None and new is None:
-        effects.append(Effect(_NODE, old.name, "", "", "", _PASSING, ABSENT, old.address))
+        effects.append(Effect(EffectKind.NODE, old.name, "", "", "", _PASSING, ABSENT, old.address))
 
 
 def note_service(effects: list[Effect], faults: FailingChecks, node: Node, key: Key, old: Service | None, new: Service | None) -> None:
     """Appends an effect for an instance that is registered or removed. A renamed instance gets both effects."""
     state = faults.of_instance(key)
     if old is not None:
-        effects.append(Effect(_SERVICE, node.name, old.name, old.id, "", state, ABSENT, old.address or node.address))
+        effects.append(Effect(EffectKind.SERVICE, node.name, old.name, old.id, "", state, ABSENT, old.address or node.address))
     if new is not None:
-        effects.append(Effect(_SERVICE, node.name, new.name, new.id, "", ABSENT, state, new.address or node.address))
+        effects.append(Effect(EffectKind.SERVICE, node.name, new.name, new.id, "", ABSENT, state, new.address or node.address))
 
 
 def note_check(
@@ -159,13 +154,19 @@ def note_check(
                 moves += (service.name, service.id, others if others > was else was, others if others > now else now)
     name, service_id = (services[0].name, services[0].id) if owner[1] and services else (check.service_name, check.service_id)
     last = effects[-1] if effects else None
-    if service_id and last is not None and last.kind is _SERVICE and last.after and (last.node, last.service_id) == (node.name, service_id):
+    if (
+        service_id
+        and last is not None
+        and last.kind is EffectKind.SERVICE
+        and last.after
+        and (last.node, last.service_id) == (node.name, service_id)
+    ):
         if moves:  # the instance was registered just now, with this check
             last.after = moves[-1]
         return
     before, after = ABSENT if old is None else before, ABSENT if new is None else after
     check_id, detail = intern(check.check_id), intern(reason_of(check))
-    effects.append(Effect(_CHECK, node.name, name, service_id, check_id, before, after, detail, tuple(moves)))
+    effects.append(Effect(EffectKind.CHECK, node.name, name, service_id, check_id, before, after, detail, tuple(moves)))
 
 
 def without_removed_checks(effects: Sequence[Effect]) -> Sequence[Effect]:
@@ -174,16 +175,16 @@ def without_removed_checks(effects: Sequence[Effect]) -> Sequence[Effect]:
     Such checks are removed first, which makes their owner appear healthy. Their states are therefore merged back into the ``before`` state
     of the removed service or node.
     """
-    removed = {(each.node, each.service_id): each for each in effects if each.kind is not _CHECK and not each.after}
+    removed = {(each.node, each.service_id): each for each in effects if each.kind is not EffectKind.CHECK and not each.after}
     if not removed:
         return effects
     kept = []
     for effect in effects:
         owner = removed.get((effect.node, effect.service_id))
-        if effect.kind is not _CHECK or effect.after or owner is None:
+        if effect.kind is not EffectKind.CHECK or effect.after or owner is None:
             kept.append(effect)
             continue
-        if owner.kind is _NODE:
+        if owner.kind is EffectKind.NODE:
             owner.before = max(owner.before, effect.before)
         for _, service_id, before, _ in effect.moves:
             if (service := removed.get((effect.node, service_id))) is not None:
@@ -192,4 +193,4 @@ def without_removed_checks(effects: Sequence[Effect]) -> Sequence[Effect]:
 
 
 def _state(check: Check | None) -> int:
-    return _PASSING if check is None or check.status is CHECK_PASSING else int(state_of(check))
+    return _PASSING if check is None or check.status is HealthStatus.PASSING else int(state_of(check))

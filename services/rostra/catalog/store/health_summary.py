@@ -46,22 +46,14 @@ class HealthSummary(Struct, frozen=True, gc=False):
         return "" if self.check is None or self.state is State.PASSING else reason_of(self.check)
 
 
-# Python 3.11 takes longer to find a member of an enumeration than to compare it, and there may be 100,000 instances.
-PASSING: Final = State.PASSING
-WARNING: Final = State.WARNING
-CRITICAL: Final = State.CRITICAL
-MAINTENANCE: Final = State.MAINTENANCE
-CHECK_PASSING: Final = HealthStatus.PASSING
-_CHECK_WARNING: Final = HealthStatus.WARNING
-
-WITHOUT_CHECKS: Final = HealthSummary(PASSING)
+WITHOUT_CHECKS: Final = HealthSummary(State.PASSING)
 
 
 def summarize_health(checks: Iterable[Check]) -> HealthSummary:
     """Returns the combined health of a node or instance that has these checks."""
     found = WITHOUT_CHECKS
     for check in checks:
-        if check.status is CHECK_PASSING and found.state is PASSING and check.status_since_ns <= found.since_ns:
+        if check.status is HealthStatus.PASSING and found.state is State.PASSING and check.status_since_ns <= found.since_ns:
             continue  # the usual case of a second check, without a new object
         found = worse(found, HealthSummary(state_of(check), check.status_since_ns, check))
     return found
@@ -70,31 +62,31 @@ def summarize_health(checks: Iterable[Check]) -> HealthSummary:
 def summarize_node(checks: Sequence[Check]) -> HealthSummary:
     """Returns the result of ``summarize_health`` with ``hides_critical``. It is separate because only the console's lists need that."""
     found = summarize_health(checks)
-    return replace(found, hides_critical=True) if found.state is MAINTENANCE and has_critical(checks) else found
+    return replace(found, hides_critical=True) if found.state is State.MAINTENANCE and has_critical(checks) else found
 
 
 def worse(one: HealthSummary, other: HealthSummary) -> HealthSummary:
     """Returns the combined health of something that depends on both."""
     if one.state is not other.state:
         return one if one.state > other.state else other
-    if one.state is PASSING:
+    if one.state is State.PASSING:
         return one if one.since_ns >= other.since_ns else other
     return one if one.since_ns <= other.since_ns else other
 
 
 def state_of(check: Check) -> State:
     """Returns the state of the check. A critical maintenance check means that an operator took the node or service out of use."""
-    if check.status is CHECK_PASSING:
-        return PASSING
-    if check.status is _CHECK_WARNING:
-        return WARNING
+    if check.status is HealthStatus.PASSING:
+        return State.PASSING
+    if check.status is HealthStatus.WARNING:
+        return State.WARNING
     is_maintenance = check.check_id == NODE_MAINTENANCE or check.check_id.startswith(SERVICE_MAINTENANCE)
-    return MAINTENANCE if is_maintenance else CRITICAL
+    return State.MAINTENANCE if is_maintenance else State.CRITICAL
 
 
 def has_critical(checks: Iterable[Check]) -> bool:
     """Whether a check other than that of maintenance mode is critical."""
-    return CRITICAL in map(state_of, checks)
+    return State.CRITICAL in map(state_of, checks)
 
 
 def reason_of(check: Check) -> str:

@@ -19,7 +19,6 @@ from sortedcontainers import SortedDict, SortedList
 
 from rostra.catalog.store.access_tables import AccessTables
 from rostra.catalog.store.effects import Effect, FailingChecks, note_check, note_node, note_service
-from rostra.catalog.store.health_summary import CHECK_PASSING
 from rostra.catalog.store.key_groups import KeyGroups
 from rostra.catalog.store.key_history import KeyHistory
 from rostra.catalog.store.key_store import KeyStore
@@ -398,7 +397,9 @@ class Store:
         """
         node = self.nodes.get(owner[0])
         assert node is not None, "a check needs its node"
-        is_fault = (old is not None and old.status is not CHECK_PASSING) or (new is not None and new.status is not CHECK_PASSING)
+        is_fault = (old is not None and old.status is not HealthStatus.PASSING) or (
+            new is not None and new.status is not HealthStatus.PASSING
+        )
         if self._is_loading and not is_fault:
             return
         for check in (old, new):

@@ -1,11 +1,7 @@
-"""Runs the tasks of one stream until the first of them finishes.
-
-This is not a ``TaskGroup``. If a task is cancelled in the same loop iteration in which a child of its group fails, the group raises only
-the child's error (seen with Python 3.11). A loop that handles the error and continues would then never stop.
-"""
+"""Runs the tasks of one stream until the first of them finishes."""
 
 import asyncio
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Sequence
 from typing import Any
 
 from rostra.errors import RostraError
@@ -16,14 +12,13 @@ async def run_until_first_ends(**works: Coroutine[Any, Any, None]) -> None:
 
     If tasks failed, raises one of their errors, preferring one that is not a ``RostraError``. A cancellation from outside is never lost.
     """
-    tasks = [asyncio.create_task(work, name=name) for name, work in works.items()]
+    errors: Sequence[BaseException] = ()
     try:
-        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-    finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.wait(tasks)
-    errors = [error for task in tasks if not task.cancelled() and (error := task.exception()) is not None]
-    errors.sort(key=lambda error: isinstance(error, RostraError))
+        async with asyncio.TaskGroup() as tasks:
+            for name, work in works.items():
+                tasks.create_task(work, name=name).add_done_callback(lambda _: tasks.cancel())
+    except ExceptionGroup as group:
+        errors = group.exceptions
     if errors:
-        raise errors[0]
+        await asyncio.sleep(0)  # raises instead if the caller has been cancelled too
+        raise min(errors, key=lambda error: isinstance(error, RostraError))

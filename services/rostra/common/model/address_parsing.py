@@ -35,10 +35,9 @@ def canonical_address(text: str) -> str:
     if ":" not in host:
         return host if _IPV4.fullmatch(host) else ""
     try:
-        address = IPv6Address(host.partition("%")[0])
+        return str(IPv6Address(host.partition("%")[0]))
     except ValueError:
         return ""
-    return str(address) if address.ipv4_mapped is None else f"::ffff:{address.ipv4_mapped}"  # Python versions differ for mapped ones
 
 
 def plain_address(text: str) -> tuple[str, int]:

@@ -1,7 +1,7 @@
-"""TLS contexts for clients: health checks, logins, and requests to other agents. They are the same on every version of Python.
+"""TLS contexts for clients: health checks, logins, and requests to other agents.
 
-``ssl.create_default_context`` is not used, because its flags differ between versions. From Python 3.13 on, it refuses a CA certificate
-without a key usage (``VERIFY_X509_STRICT``), which plain ``openssl req -x509`` makes. Consul and older versions of Python accept such a CA.
+``ssl.create_default_context`` is not used, because it refuses a CA certificate without a key usage (``VERIFY_X509_STRICT``), which plain
+``openssl req -x509`` makes. Consul accepts such a CA.
 """
 
 import os
@@ -14,8 +14,6 @@ from typing import Final, Protocol
 VERIFY_FLAGS: Final = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
 """Every given certificate is a trusted CA, even an intermediate one, as in Consul."""
 _SERVICE_CIPHERS: Final = "ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES:DHE+AES:kRSA+AES:3DES:!aNULL:!eNULL:!aDSS:!PSK:!SRP"
-_LEGACY_SERVER_CONNECT: Final = 0x4
-"""OpenSSL's option for servers without RFC 5746. Python names it only from 3.12 on."""
 
 
 class OwnTls(Protocol):
@@ -59,7 +57,7 @@ def accept_old_services(context: ssl.SSLContext) -> None:
     verification, nothing is refused."""
     is_verified = context.verify_mode is not ssl.CERT_NONE
     context.set_ciphers(f"{_SERVICE_CIPHERS}:@SECLEVEL={int(is_verified)}")
-    context.options |= _LEGACY_SERVER_CONNECT
+    context.options |= ssl.OP_LEGACY_SERVER_CONNECT  # servers without RFC 5746
     if not is_verified:
         with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
             context.minimum_version = ssl.TLSVersion.TLSv1

@@ -199,10 +199,7 @@ def _wait_in_thread(process: subprocess.Popen[bytes], exited: asyncio.Future[Non
     loop = exited.get_loop()
 
     def wait() -> None:
-        if hasattr(os, "waitid"):
-            os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
-        else:  # macOS before Python 3.13. The number of the group stays reserved only while the group has members
-            process.wait()
+        os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
         with contextlib.suppress(RuntimeError):  # the loop was closed in the meantime
             loop.call_soon_threadsafe(exited.set_result, None)
 

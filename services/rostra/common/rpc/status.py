@@ -195,8 +195,7 @@ def rpc_from_error(error: errors.RostraError) -> aio.AioRpcError:
 
 
 def drop_tracebacks(error: BaseException | None) -> None:
-    """Releases the frames of an error and of its causes. Before Python 3.13, ``traceback.clear_frames`` would also close a suspended
-    coroutine of another task that has propagated the error."""
+    """Releases the frames of an error and of its causes."""
     while error is not None and error.__traceback__ is not None:
         error.__traceback__ = None
         error = error.__cause__ or error.__context__

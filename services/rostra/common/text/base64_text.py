@@ -6,7 +6,4 @@ from binascii import a2b_base64
 def decode_base64(text: str | bytes) -> bytes:
     """Returns the decoded bytes. Raises ``ValueError`` with a reason that does not quote the text."""
     data = (text.encode(errors="replace") if isinstance(text, str) else text).translate(None, b"\r\n")
-    decoded = a2b_base64(data, strict_mode=True)
-    if len(data) != (len(decoded) + 2) // 3 * 4:  # Python 3.11 accepts any amount of padding after a complete group
-        raise ValueError("Excess padding not allowed")
-    return decoded
+    return a2b_base64(data, strict_mode=True)

@@ -27,8 +27,6 @@ CONNECT_S: Final = 5.0
 MAX_CONCURRENT_PROBES: Final = 64
 """Maximum number of concurrent connections."""
 _POLL_S: Final = 0.25
-_RECVERR: Final = {socket.AF_INET: (socket.IPPROTO_IP, 11), socket.AF_INET6: (socket.IPPROTO_IPV6, 25)}
-"""Without this socket option, Linux reports no unreachable host for UDP. Python has its names only since 3.14."""
 
 
 def has_address(container: Container, address: str) -> bool:
@@ -108,11 +106,12 @@ async def _is_closed(service: Service, transport: str, node_address: str) -> boo
 
 
 async def _exchange_datagram(address: str, port: int) -> None:
-    """Waits for a response or an ``OSError``. It polls, because an error on a transport with ``_RECVERR`` crashes uvloop."""
+    """Waits for a response or an ``OSError``. It polls, because an error on a transport with ``IP_RECVERR`` crashes uvloop."""
     with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM) as sender:
         sender.setblocking(False)
-        if sys.platform == "linux":
-            sender.setsockopt(*_RECVERR[sender.family], 1)
+        if sys.platform == "linux":  # without this option, it reports no unreachable host for UDP
+            option = (socket.IPPROTO_IPV6, socket.IPV6_RECVERR) if ":" in address else (socket.IPPROTO_IP, socket.IP_RECVERR)
+            sender.setsockopt(*option, 1)
         sender.connect((address, port))
         sender.send(PROBE)
         while True:

@@ -16,7 +16,7 @@ import types
 
 MISSING = {
     os: "O_DIRECT O_PATH O_TMPFILE RWF_NOWAIT eventfd fdatasync memfd_create pidfd_open pipe2 posix_fadvise posix_fallocate "
-    "sched_getaffinity waitid",
+    "sched_getaffinity",
     socket: "AF_NETLINK SOCK_CLOEXEC SOCK_NONBLOCK SOCK_SEQPACKET SO_ACCEPTCONN SO_PEERCRED TCP_INFO TCP_KEEPIDLE TCP_QUICKACK "
     "TCP_USER_TIMEOUT",
     fcntl: "F_SETLEASE",

@@ -77,7 +77,7 @@ def test_what_was_set_aside_has_its_turn() -> None:
 
 
 def test_much_that_lives_is_set_aside_and_little_is_not(monkeypatch: pytest.MonkeyPatch) -> None:
-    def is_frozen():  # not by gc.get_freeze_count(): on Python 3.12, each collection adds the immortal objects to it
+    def is_frozen():
         return not any(each is living for each in gc.get_objects())
 
     living = Cycle()
