@@ -89,18 +89,17 @@ class GossipRole:
 
     async def _run(self) -> None:
         async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(pool.run(), name=f"gossip: {name} pool") for name, pool in self.pools.items()]
+            for name, pool in self.pools.items():
+                group.create_task(pool.run(), name=f"gossip: {name} pool")
             for name, pool in self.pools.items():
                 await pool.ready.wait()
                 log.info("%s gossip listening", name.upper(), extra={"address": str(pool.address), "encrypted": pool.is_encrypted})
-                tasks.append(group.create_task(report_servers(pool), name=f"gossip: servers of {name}"))
+                group.create_task(report_servers(pool), name=f"gossip: servers of {name}")
             if LAN in self.pools and WAN in self.pools:
                 flood = flood_join(self.pools[LAN], self.pools[WAN], self.identity.datacenter, self._rng)
                 self._flood = group.create_task(flood, name="gossip: servers into the WAN pool")
-                tasks.append(self._flood)
             await self._left.wait()
-            for task in tasks:
-                task.cancel()
+            group.cancel()
 
     async def stop(self) -> None:
         """Closes the sockets of pools that never ran. ``run`` closes the others."""

@@ -32,7 +32,7 @@ from rostra.local.checks.alias import alias_outcome
 from rostra.local.records import EXTERNAL_SOURCE, MANY, STATED, CheckState, Origin, Registered, ServiceState, after_run, with_status
 from rostra.local.spellings import Spellings, catalog_key
 
-NO_TOKENS: Final[Mapping[str, str]] = {}
+NO_TOKENS: Final[Mapping[str, str]] = frozendict()
 MAX_RESULT_LENGTH: Final = MAX_OUTPUT_BYTES + 4096
 """Maximum number of characters in the result of a run. Runners limit the body, but not the text around it, such as an HTTP status line."""
 

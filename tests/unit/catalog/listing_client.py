@@ -1,7 +1,6 @@
 """A client for the lists of ``CatalogService``. Programs of users call them; the roles of an agent read views instead."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from types import MappingProxyType
 from typing import Final
 
 from msgspec import Struct
@@ -25,7 +24,7 @@ from rostra.common.model.proto import (
 from rostra.common.role_clients.catalog import DEFAULT, CatalogClient, ReadOptions, Result, blocking_s, options_to_proto, result_from
 from rostra.v1 import catalog_pb2
 
-NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
+NOTHING: Final[Mapping[str, str]] = frozendict()
 
 
 class NodeContent(Struct, frozen=True):

@@ -89,10 +89,10 @@ class Referral(Part):
             return
         try:
             async with asyncio.TaskGroup() as tasks:
-                serving = tasks.create_task(self._listener.run(), name=self.name)
+                tasks.create_task(self._listener.run(), name=self.name)
                 while self._remote_catalog_ports() and not self._is_port_needed:
                     await next_round(self._wake)
-                serving.cancel()
+                tasks.cancel()
         finally:
             await self._listener.stop()
 

@@ -66,7 +66,7 @@ from rostra.common.model.queries import RemoveQuery, SetQuery
 from rostra.common.model.sessions import CreateSession, DestroySession
 from rostra.errors import BadRequest, Conflict, RostraError
 
-NOTHING_TOUCHED: Final[Touched] = {}
+NOTHING_TOUCHED: Final[Touched] = frozendict()
 MAX_AUTHOR_NAME: Final = 128
 
 

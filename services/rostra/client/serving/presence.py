@@ -135,11 +135,10 @@ class Presence:
         http = self._registration.connect()
         try:
             async with asyncio.TaskGroup() as group:
-                heartbeat_task = group.create_task(self._keep_registered(Agent(http), service), name="stay registered")
-                startup_task = group.create_task(self._after_first_registration(http, service), name="after first registration")
+                group.create_task(self._keep_registered(Agent(http), service), name="stay registered")
+                group.create_task(self._after_first_registration(http, service), name="after first registration")
                 await self._leaving.wait()
-                heartbeat_task.cancel()
-                startup_task.cancel()
+                group.cancel()
             await self._deregister(Agent(http), service)
         finally:
             await http.close()

@@ -11,7 +11,6 @@ That table has the *level* of each field: the version of the command format that
 
 import enum
 from collections.abc import Mapping, Sequence
-from types import MappingProxyType
 from typing import Final
 
 from msgspec import Struct
@@ -34,14 +33,14 @@ CONSUL_SERVICE: Final = "consul"
 """Name and ID of the service on the node of every server."""
 
 
-NO_SEGMENT: Final[Mapping[str, str]] = MappingProxyType({"consul-network-segment": ""})
+NO_SEGMENT: Final[Mapping[str, str]] = frozendict({"consul-network-segment": ""})
 """The metadata that Consul adds to each agent's node. Segments are an enterprise feature, but some clients read the key."""
 
-AGENT_META: Final[Mapping[str, str]] = MappingProxyType({**NO_SEGMENT, "consul-version": CONSUL_VERSION})
+AGENT_META: Final[Mapping[str, str]] = frozendict({**NO_SEGMENT, "consul-version": CONSUL_VERSION})
 """The metadata of an agent's node, besides its ``node_meta``."""
 
 
-EXTERNAL_NODE: Final[Mapping[str, str]] = MappingProxyType({"external-node": "true"})
+EXTERNAL_NODE: Final[Mapping[str, str]] = frozendict({"external-node": "true"})
 """The metadata that marks a node without an agent, as users of Consul write it."""
 
 

@@ -1,7 +1,6 @@
 """Prepared queries: stored lookups of a service's instances (https://developer.hashicorp.com/consul/api-docs/query)."""
 
 from collections.abc import Mapping
-from types import MappingProxyType
 from typing import Final
 
 from msgspec import Struct
@@ -9,7 +8,7 @@ from msgspec import Struct
 NAME_PREFIX_MATCH: Final = "name_prefix_match"
 """The only type of template."""
 
-EMPTY_MAPPING: Final[Mapping[str, str]] = MappingProxyType({})
+EMPTY_MAPPING: Final[Mapping[str, str]] = frozendict()
 
 
 class QueryTemplate(Struct, frozen=True):

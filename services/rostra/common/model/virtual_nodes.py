@@ -8,7 +8,6 @@ connects directly to the servers. A *runner* is an agent that runs the active ch
 import uuid
 from collections.abc import Mapping
 from ipaddress import IPv6Address, ip_address
-from types import MappingProxyType
 from typing import Final
 
 from msgspec.structs import replace
@@ -21,7 +20,7 @@ VIRTUAL_PREFIX: Final = "agentless"
 VIRTUAL_END: Final = VIRTUAL_PREFIX + "."
 """A name that sorts after every virtual node name, for range scans."""
 VIRTUAL_KEY: Final = "rostra-agentless"
-VIRTUAL_META: Final[Mapping[str, str]] = MappingProxyType({**EXTERNAL_NODE, VIRTUAL_KEY: "true"})
+VIRTUAL_META: Final[Mapping[str, str]] = frozendict({**EXTERNAL_NODE, VIRTUAL_KEY: "true"})
 VIRTUAL_LEVEL: Final = 7
 """The version of the command format (the "level") that all servers must understand before a service may be registered on a virtual node. An
 older leader has no TTL timers."""

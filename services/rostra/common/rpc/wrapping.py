@@ -12,7 +12,7 @@ from rostra.common.loop.stream_tasks import StreamTasks
 from rostra.common.rpc.handlers import abort
 from rostra.errors import RostraError
 
-_END: Final = object()
+_END = sentinel("_END")
 
 
 def behaviour_of(handler: Any) -> Any:

@@ -132,9 +132,9 @@ class LeaseHolder:
     async def _hold(self) -> None:
         """Renews the lease and campaigns, until the lease expires or must be given up."""
         async with asyncio.TaskGroup() as tasks:
-            campaigning = tasks.create_task(self._campaign_when_leaderless(), name="etcd: elections")
+            tasks.create_task(self._campaign_when_leaderless(), name="etcd: elections")
             await self._renew_lease()
-            campaigning.cancel()
+            tasks.cancel()
 
     def _report(self, message: str, error: RostraError) -> None:
         """Logs a problem once, however often it repeats."""

@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from types import MappingProxyType
 from typing import Any, Final
 
 from rostra.common.model.catalog import ServiceInstance
@@ -27,7 +26,7 @@ class PreparedQueryResult:
 type PreparedQueryResults = Mapping[str, PreparedQueryResult | None]
 """The results by the query name in the DNS question. None means that there is no such query."""
 
-NO_QUERIES: Final[PreparedQueryResults] = MappingProxyType({})
+NO_QUERIES: Final[PreparedQueryResults] = frozendict()
 
 
 class MissingQuery(Exception):

@@ -8,7 +8,6 @@ import enum
 from collections.abc import Mapping
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address
-from types import MappingProxyType
 from typing import Final
 
 from msgspec import Struct
@@ -88,7 +87,7 @@ class InstanceRecords(Struct, frozen=True, gc=False):
     tags: tuple[str, ...]
     addresses: AddressRecords
     srv: Choice | None = None
-    ports: Mapping[str, Choice | None] = MappingProxyType({})
+    ports: Mapping[str, Choice | None] = frozendict()
     """The SRV record of each port, by its name in lower case."""
 
 

@@ -162,8 +162,7 @@ class Contacts:
             await self._pool.refresh(ROUND_S)
             while waiting and not is_enough(responses):
                 _, waiting = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
-            for task in waiting:
-                task.cancel()
+            tasks.cancel()
         return responses
 
     async def _note_response(self, server: Server, responses: dict[str, consensus_pb2.ServerContacts]) -> None:
