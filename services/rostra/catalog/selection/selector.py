@@ -130,11 +130,11 @@ class Selector:
 
 def _summarize(pages: Iterable[list[ServiceInstance]]) -> Iterator[list[ServiceSummary]]:
     """Yields the summaries of these instances, in any order."""
-    tags, counts = dict[str, dict[str, None]](), dict[str, int]()  # unlike sets, dicts of strings are no work for the garbage collector
+    tags, counts = dict[str, set[str]](), dict[str, int]()
     for page in pages:
         for instance in page:
             name = instance.service.name
-            tags.setdefault(name, {}).update(dict.fromkeys(instance.service.tags))
+            tags.setdefault(name, set()).update(instance.service.tags)
             counts[name] = counts.get(name, 0) + 1
         yield []
     yield from paginate(ServiceSummary(name, tuple(sorted(tags.pop(name))), count) for name, count in counts.items())

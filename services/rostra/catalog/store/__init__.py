@@ -5,6 +5,7 @@
 ``key_history``    the earlier versions of keys; ``history_sizes`` counts their bytes
 ``virtual_index``  counts and changes of virtual nodes, which hold the instances that were registered without an agent
 ``record_types``   registry: one row for each type of record
+``untracked``      hides dictionaries from the garbage collector
 ``moment``         the log index and time at which a command is applied
 ``undo``           the topics that a command touches, and how to undo it
 ``effects``        the changes of nodes, instances and checks by a command, as they are shown to users

@@ -19,6 +19,7 @@ from sortedcontainers import SortedDict, SortedList
 
 from rostra.catalog.store.tables import Table, VersionedRecord
 from rostra.catalog.store.undo import Journal
+from rostra.catalog.store.untracked import untracked
 from rostra.common.model.access import (
     MANAGEMENT_POLICY,
     AccessKind,
@@ -54,7 +55,7 @@ class AccessTable[R: VersionedRecord](Table[str, R]):
         super().__init__()
         self._journal = journal
         self._other_key = other_key
-        self._by_other: dict[Any, str] = {}
+        self._by_other: dict[Any, str] = untracked({})
         self.write_indexes: tuple[int, ...] = ()
         """The log indexes of the last two writes that may have granted a permission, even if their records have been deleted since."""
 

@@ -17,6 +17,7 @@ from msgspec import Struct
 
 from rostra.catalog.store.health_summary import State, reason_of, state_of
 from rostra.catalog.store.tables import Key
+from rostra.catalog.store.untracked import untracked
 from rostra.common.model.authors import UNKNOWN, Author
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service
 
@@ -74,7 +75,7 @@ class FailingChecks:
     __slots__ = ("_states",)
 
     def __init__(self) -> None:
-        self._states: dict[Key, dict[int, int]] = {}
+        self._states: dict[Key, dict[int, int]] = untracked({})
         """The number of an owner's checks in each state, so that the worst state is found without inspecting each check."""
 
     def worst(self, owner: Key) -> int:
@@ -103,7 +104,7 @@ class FailingChecks:
         """Counts a check that changes its state; one that does not exist counts as passing. Returns the worst state before and after."""
         states = self._states.get(owner)
         if states is None:
-            self._states[owner] = {after: 1}
+            self._states[owner] = untracked({after: 1})
             return _PASSING, after
         was = max(states)
         if before != _PASSING and (left := states.pop(before) - 1):

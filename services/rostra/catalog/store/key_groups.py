@@ -12,6 +12,7 @@ from typing import Final
 from sortedcontainers import SortedList
 
 from rostra.catalog.store.tables import Key
+from rostra.catalog.store.untracked import untracked
 
 MAX_TUPLE: Final = 64
 """The maximum size of a group that is stored as a tuple, which each change copies. A group that shrinks to half of this becomes a tuple
@@ -24,7 +25,7 @@ class KeyGroups[N]:
     __slots__ = ("_groups", "_long")
 
     def __init__(self) -> None:
-        self._groups: dict[N, tuple[Key, ...] | SortedList[Key]] = {}
+        self._groups: dict[N, tuple[Key, ...] | SortedList[Key]] = untracked({})
         self._long: set[N] = set()
         """The names of the groups that are stored as a ``SortedList``."""
 

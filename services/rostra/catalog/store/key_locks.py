@@ -11,6 +11,7 @@ from functools import partial
 from sortedcontainers import SortedDict
 
 from rostra.catalog.store.undo import Journal
+from rostra.catalog.store.untracked import untracked
 
 
 class KeyLocks:
@@ -19,9 +20,9 @@ class KeyLocks:
     def __init__(self, journal: Journal) -> None:
         self._journal = journal
         self._holders: SortedDict[bytes, str] = SortedDict()
-        self._held: dict[str, dict[bytes, None]] = {}
-        """The keys of each session. The garbage collector would visit a set, but not a dictionary of strings."""
-        self._delays: dict[bytes, int] = {}
+        self._held: dict[str, dict[bytes, None]] = untracked({})
+        """The keys of each session."""
+        self._delays: dict[bytes, int] = untracked({})
         self._ends: list[tuple[int, bytes]] = []
         """A heap of the end times. An entry that does not match ``_delays`` is outdated and ignored."""
 
@@ -47,7 +48,7 @@ class KeyLocks:
                 del self._held[old]
         if session:
             self._holders[key] = session
-            self._held.setdefault(session, {})[key] = None
+            self._held.setdefault(session, untracked({}))[key] = None
 
     def delay_end(self, key: bytes) -> int:
         """Returns the log time, in nanoseconds, at which the lock delay of the key expires, or 0 if it has none."""

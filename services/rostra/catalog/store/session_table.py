@@ -6,6 +6,7 @@ from functools import partial
 
 from rostra.catalog.store.tables import Table
 from rostra.catalog.store.undo import Journal
+from rostra.catalog.store.untracked import untracked
 from rostra.common.model.sessions import Session, has_ttl
 from rostra.common.model.topics import SESSIONS_TOPIC, Topic, TopicKind
 from rostra.common.model.virtual_nodes import has_virtual_name
@@ -22,8 +23,8 @@ class SessionTable(Table[str, Session]):
     def __init__(self, journal: Journal) -> None:
         super().__init__()
         self._journal = journal
-        self._bound: dict[Binding, dict[str, None]] = {}
-        """The sessions that depend on each binding. The garbage collector would visit a set, but not a dictionary of strings."""
+        self._bound: dict[Binding, dict[str, None]] = untracked({})
+        """The sessions that depend on each binding."""
         self._invalidated: set[str] = set()
         self.never_expiring: Counter[str] = Counter()
         """The number of sessions with neither a TTL nor a check, by node. Only for the names of virtual nodes, which have no agent."""
@@ -52,7 +53,7 @@ class SessionTable(Table[str, Session]):
                     del self._bound[binding]
         if record is not None:
             for binding in bindings(record):
-                self._bound.setdefault(binding, {})[key] = None
+                self._bound.setdefault(binding, untracked({}))[key] = None
         super().set(key, record)
 
     def on(self, node: str) -> list[Session]:

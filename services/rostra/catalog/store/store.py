@@ -26,6 +26,7 @@ from rostra.catalog.store.query_table import QueryTable
 from rostra.catalog.store.session_table import SessionTable
 from rostra.catalog.store.tables import Key, Table
 from rostra.catalog.store.undo import Journal, Touched
+from rostra.catalog.store.untracked import untracked
 from rostra.catalog.store.virtual_index import VirtualIndex, needs_runner
 from rostra.common.model.address_parsing import canonical_address
 from rostra.common.model.catalog import CONSUL_SERVICE, SERF_HEALTH, Check, HealthStatus, Node, Service, ServiceInstance, ServiceSummary
@@ -94,7 +95,7 @@ class Store:
         self.access = AccessTables(self._journal)
         self.virtual = VirtualIndex()
         """The index of virtual nodes, which hold the instances that were registered without an agent."""
-        self.runner_checks: dict[Key, Check] = {}
+        self.runner_checks: dict[Key, Check] = untracked({})
         """The checks that a health checker must actively run (unlike TTL checks), in no particular order."""
         self.faults = FailingChecks()
         """The number of checks that are not passing, for each service and node."""
@@ -105,9 +106,9 @@ class Store:
         ``Publications`` empties the set. It is not part of the replicated state."""
         self.name_uses: SortedDict[str, NameUse] = SortedDict()
         """The instance count and tags of each service name, in its exact spelling."""
-        self.coordinates: dict[str, Coordinate] = {}
+        self.coordinates: dict[str, Coordinate] = untracked({})
         """The coordinates of the nodes that have one, by exact name."""
-        self.agents: dict[str, None] = {}
+        self.agents: dict[str, None] = untracked({})
         """The folded names of the nodes that have ``serfHealth``, in no particular order."""
         self.change_marker = object()
         """Replaced by a new object whenever a node, a service or a check changes, so that caches can detect a change."""
@@ -116,7 +117,7 @@ class Store:
         another store."""
         self.addresses: KeyGroups[str] = KeyGroups()
         """The keys of the instances that have an IP address of their own, by ``canonical_address``."""
-        self._node_of_id: dict[str, str] = {}
+        self._node_of_id: dict[str, str] = untracked({})
         """The folded name of each node, by its folded UUID."""
         self._instances: KeyGroups[str] = KeyGroups()
         """The keys of the instances, by folded service name."""
@@ -268,6 +269,9 @@ class Store:
             self.renamed.update((Topic(TopicKind.NODE, key), node_service_key(service.id)) for service in services)
             for service in services:
                 self._change_address((key, fold(service.id)), service.address, service.address)
+        if node is not None:
+            untracked(node.meta)
+            untracked(node.tagged_addresses)
         self._store_node(key, old, node)
         if key in self.virtual.nodes:
             self.virtual.remove_node(key)
@@ -308,6 +312,9 @@ class Store:
             note_service(self.effects, self.faults, node, key, old, service)
         if before != after:
             self._instances.move(key, before, after)
+        if service is not None:
+            untracked(service.meta)
+            untracked(service.tagged_addresses)
         self.services.set(key, service)
         self.change_marker = object()
         if key[0] in self.virtual.nodes:
@@ -336,6 +343,8 @@ class Store:
                 self._checks_in[old.status].remove(key)
             if check is not None:
                 self._checks_in[check.status].add(key)
+        if check is not None:
+            untracked(check.definition.header)
         self.checks.set(key, check)
         self.change_marker = object()
         if key[0] in self.virtual.nodes:
@@ -440,7 +449,7 @@ class Store:
                 del self.name_uses[old.name]
             self._touch(SERVICES, old.name)
         if new is not None:
-            use = self.name_uses.setdefault(new.name, NameUse())
+            use = self.name_uses.setdefault(new.name, NameUse(tags=untracked({})))
             use.change(set(), set(new.tags))
             use.instances += 1
             self._touch(SERVICES, new.name)

@@ -11,6 +11,8 @@ from typing import Any, Protocol
 
 from sortedcontainers import SortedList
 
+from rostra.catalog.store.untracked import untracked
+
 
 class VersionedRecord(Protocol):
     """A record with the log index of its last change."""
@@ -25,7 +27,7 @@ class Table[K, R: VersionedRecord]:
     __slots__ = ("_order", "_records")
 
     def __init__(self) -> None:
-        self._records: dict[K, R] = {}
+        self._records: dict[K, R] = untracked({})
         self._order: SortedList[K] = SortedList()
 
     def __len__(self) -> int:

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from rostra.catalog.store.forgotten import NAME_TERMINATOR, ForgottenDeletions
+from rostra.catalog.store.untracked import untracked
 from rostra.common.model.topics import NODES, SERVICES_WITH_INSTANCES, SESSIONS_TOPIC, SHARED_INDEX, SOME_SESSIONS, Topic
 
 MAX_REMOVED_TOPICS: Final = 16_384
@@ -44,9 +45,9 @@ class TopicIndexes:
         self._calculate = calculate
         self._exists = exists
         self._limit = limit
-        self._live: dict[Topic, int] = {}
+        self._live: dict[Topic, int] = untracked({})
         """The index of each topic that exists."""
-        self._removed: dict[Topic, int] = {}
+        self._removed: dict[Topic, int] = untracked({})
         """The index of each remembered topic whose node or service was removed, the oldest first."""
 
     def __len__(self) -> int:

@@ -4,7 +4,7 @@ running stream."""
 import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
-from typing import Any, Final
+from typing import Any
 
 import grpc
 
