@@ -21,6 +21,7 @@ from rostra.gateway.api.queries.queries import QueryEndpoints
 from rostra.gateway.reads.reads import Reads
 from rostra.gateway.settings import GatewaySettings
 from rostra.gateway.traffic import Traffic
+lazy from rostra.gateway.api.operator import autopilot, keyring, raft, secrets, snapshot
 
 
 def build_table(backends: Backends, settings: GatewaySettings, traffic: Traffic | None = None) -> tuple[Table, Reads]:
@@ -48,8 +49,6 @@ def build_table(backends: Backends, settings: GatewaySettings, traffic: Traffic 
 
 
 def _operator_routes(context: EndpointContext) -> list[Route]:
-    from rostra.gateway.api.operator import autopilot, keyring, raft, secrets, snapshot
-
     groups = keyring.KeyringEndpoints, secrets.SecretsEndpoints, raft.RaftOperator, autopilot.AutopilotEndpoints
     return [route for group in (*groups, snapshot.SnapshotEndpoints) for route in group(context).routes()]
 

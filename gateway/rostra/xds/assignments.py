@@ -12,7 +12,7 @@ empty list.
 import asyncio
 import logging
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.consistency import Consistency
@@ -24,9 +24,8 @@ from rostra.views.reader import Reader, Reading
 from rostra.xds import metrics
 from rostra.xds.names import Names
 from rostra.xds.resources import ENDPOINTS, Endpoints
-
-if TYPE_CHECKING:
-    from rostra.xds.endpoints import Assignment
+lazy from rostra.xds.endpoints import Assignment, any_instance, assign, passing_instance
+lazy from rostra.xds.messages import packed
 
 log = logging.getLogger("rostra.xds")
 
@@ -235,9 +234,6 @@ class Assignments(Part):
     async def _compute_endpoints(self, key: AssignmentKey, tag: str, reading: Reading | None) -> Endpoints:
         """Returns the endpoints in ``reading``, or an empty list without one. Those of a large service are computed without blocking the
         event loop."""
-        from rostra.xds.endpoints import any_instance, assign, passing_instance
-        from rostra.xds.messages import packed
-
         if reading is None:
             return Endpoints("", packed(ENDPOINTS, assign(key.name, (), "", "").resource))
         view = reading.views[0].frozen()

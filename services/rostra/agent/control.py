@@ -34,6 +34,7 @@ from rostra.errors import RostraError, Unavailable, Unsupported
 from rostra.v1.agent_pb2 import StreamLogsResponse
 from rostra.v1.processes_pb2 import ProcessOrder
 from rostra.version import VERSION
+lazy from rostra.common.role_clients.consensus import ConsensusClient
 
 log = logging.getLogger("rostra.agent")
 
@@ -278,6 +279,4 @@ class Control:
 
 
 def _consensus_at(channel: aio.Channel) -> Consensus:
-    from rostra.common.role_clients.consensus import ConsensusClient  # client agents do not load it
-
     return ConsensusClient(channel)

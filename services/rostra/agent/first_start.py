@@ -9,7 +9,7 @@ import asyncio
 import math
 from collections.abc import Coroutine, Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rostra.agent.admission.outcomes import FAILURE_GRACE_S
 from rostra.agent.context import ProcessContext
@@ -24,9 +24,7 @@ from rostra.common.model.servers import FIRST_START_S, is_server, server_address
 from rostra.common.part import Part
 from rostra.errors import RostraError
 from rostra.gossip.storage import PoolStorage
-
-if TYPE_CHECKING:
-    from rostra.views.hub import Hub
+lazy from rostra.views.hub import Hub
 
 POLL_INTERVAL_S: Final = 0.1
 TROUBLES_WITHOUT_LEADER: Final = ("stale_views", "unsynced", "unreachable")

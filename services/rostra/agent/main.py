@@ -31,7 +31,6 @@ from collections.abc import Awaitable, Sequence
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import uvloop
 
@@ -68,10 +67,15 @@ from rostra.config.layouts.shared import LOCAL_IN_GATEWAY
 from rostra.config.load import source_files
 from rostra.config.settings import Logs, Settings
 from rostra.errors import ConfigError, RostraError
-
-if TYPE_CHECKING:
-    from rostra.agent.file_watch import Stamps
-    from rostra.agent.layout.identity import NodeIdentity
+lazy from rostra.agent.admission.startup import ensure_admitted
+lazy from rostra.agent.consul.take_over import take_over
+lazy from rostra.agent.file_watch import FileWatch, Stamps, certificate_files, stamps_of
+lazy from rostra.agent.layout.dev_directory import open_dev_directory
+lazy from rostra.agent.layout.identity import NodeIdentity
+lazy from rostra.agent.replica.directory import temporary_directory
+lazy from rostra.agent.sandbox import report_sandbox
+lazy from rostra.agent.syslog import add_syslog
+lazy from rostra.config.help import help_text
 
 log = logging.getLogger("rostra.agent")
 
@@ -79,8 +83,6 @@ log = logging.getLogger("rostra.agent")
 def main(argv: Sequence[str], role: str | None) -> int:
     """Runs the process until a signal, ``rostra leave`` or a failure stops it. Returns the exit code."""
     if requests_help(argv):
-        from rostra.config.help import help_text
-
         print(help_text(role))
         return EXIT_OK
     with logs.non_blocking_log():
@@ -178,8 +180,6 @@ class _Agent:
 
     def _stamps(self) -> Stamps:
         """Returns the ``stat`` values of the configuration and certificate files, by which ``FileWatch`` detects changes."""
-        from rostra.agent.file_watch import certificate_files, stamps_of
-
         return stamps_of([*source_files(self._argv, dict(os.environ)), *certificate_files(self._loaded.settings)])
 
     def _log_warnings(self) -> None:
@@ -197,17 +197,10 @@ class _Agent:
         """Prepares and locks the data directory. In a secure cluster, this first waits until the node has its certificate."""
         settings, directory = self._loaded.settings, None
         if settings.roles.is_replica and settings.server.data_dir:
-            from rostra.agent.replica.directory import temporary_directory
-
             files.enter_context(temporary_directory(Path(settings.server.data_dir)))
-        if settings.roles.dev_dir:
-            from rostra.agent.layout.dev_directory import open_dev_directory
-
-            if (directory := open_dev_directory(settings, files)) is not None:
-                logs.show(dev_role_banner(settings))
+        if settings.roles.dev_dir and (directory := open_dev_directory(settings, files)) is not None:
+            logs.show(dev_role_banner(settings))
         if settings.keeps_certificates:
-            from rostra.agent.admission.startup import ensure_admitted
-
             await self._wait_for("admission to the cluster", ensure_admitted(self._loaded, external_log(settings)))
             self._manager.starting()
             self._loaded = self._load()
@@ -217,8 +210,6 @@ class _Agent:
         # invalid files must stop the start before the data of a former Consul agent is imported
         self._certificates = ProcessCertificates(settings.tls)
         if is_inside_consul_directory(Path(settings.server.data_dir)):
-            from rostra.agent.consul.take_over import take_over
-
             take_over(settings)
         if settings.server.data_dir and not settings.roles.is_replica:
             directory = DataDirectory(Path(settings.server.data_dir), settings.roles.run)
@@ -231,8 +222,6 @@ class _Agent:
         settings, path = self._loaded.settings, directory.path if directory is not None else None
         wiring = Wiring(settings, self._certificates)
         if not wiring.is_here("gossip") and wiring.addresses("gossip"):
-            from rostra.agent.layout.identity import NodeIdentity
-
             self._remote_identity = NodeIdentity(self._loaded, wiring, path)
             facts = await self._wait_for("gossip", self._remote_identity.find(partial(_own_identity, settings, None)))
             identity, node_enforces = facts.identity, facts.enforces
@@ -273,8 +262,6 @@ class _Agent:
             gossip = context.gossip() if context.wiring.reaches("gossip") else None
             parts.append(ExpiryWatch(lambda: [*certificates.lifetimes, *(etcd.lifetimes if etcd else ())], gossip, settings.roles.run[0]))
         if settings.auto_reload:
-            from rostra.agent.file_watch import FileWatch
-
             reload = partial(context.reloader.reload_after, built.control.node.own.started)
             parts.insert(0, FileWatch(partial(on_disk, self._stamps), reload, self._first_stamps))
         if self._manager.is_present:
@@ -292,8 +279,6 @@ class _Agent:
         self._certificates.warn()
         has_scripts = settings.discovery.enable_script_checks or settings.discovery.enable_local_script_checks
         if has_scripts and "local" in settings.roles.run and self._manager.is_present:
-            from rostra.agent.sandbox import report_sandbox
-
             report_sandbox()
         if path := settings.logs.pid_file:
             try:
@@ -348,8 +333,6 @@ def _configure_logs(settings: Logs) -> None:
         rotate_max_files=settings.rotate_max_files,
     )
     if settings.syslog:
-        from rostra.agent.syslog import add_syslog
-
         add_syslog(settings)
 
 

@@ -9,14 +9,16 @@ As long as child processes may be started, all handlers are functions rather tha
 
 import os
 import signal
-from typing import TYPE_CHECKING
+lazy import asyncio
+lazy import logging
 
-if TYPE_CHECKING:
-    import asyncio
-
-    from rostra.agent.compose.composition import Composition
-    from rostra.agent.context import ProcessContext
-    from rostra.agent.supervision import ServiceManager
+lazy from rostra.agent.compose.composition import Composition
+lazy from rostra.agent.context import ProcessContext
+lazy from rostra.agent.supervision import ServiceManager
+lazy from rostra.agent.workers import WORKER_VARIABLE
+lazy from rostra.common.kubernetes.stateful_set import is_scaled_away
+lazy from rostra.common.telemetry.log_queue import QUEUE
+lazy from rostra.common.telemetry.report import log_metrics
 
 _early_hangups: list[int] = []
 
@@ -38,8 +40,6 @@ class SignalHandlers:
     """
 
     def __init__(self, process: ProcessContext, built: Composition, manager: ServiceManager, *, is_agent: bool) -> None:
-        from rostra.agent.workers import WORKER_VARIABLE
-
         self.is_stopping = False
         self._process = process
         self._built = built
@@ -50,10 +50,6 @@ class SignalHandlers:
 
     def install(self) -> None:
         """Replaces the handlers of ``hold_signals``, and reloads if SIGHUP has arrived since then."""
-        import asyncio
-
-        from rostra.common.telemetry.report import log_metrics
-
         loop = self._loop = asyncio.get_running_loop()
         for number, name in ((signal.SIGINT, "interrupt"), (signal.SIGTERM, "terminated"), (signal.SIGUSR2, "restart")):
             loop.add_signal_handler(number, self._on_stop_signal, number, name)
@@ -67,10 +63,6 @@ class SignalHandlers:
         self._tasks.add(self._loop.create_task(self._process.reloader.reload_after(self._built.control.node.own.started)))
 
     def _on_stop_signal(self, number: int, name: str) -> None:
-        import logging
-
-        from rostra.common.telemetry.log_queue import QUEUE
-
         log = logging.getLogger("rostra.agent")
         if self.is_stopping:
             log.warning("caught second signal: exiting immediately")
@@ -95,16 +87,12 @@ class SignalHandlers:
             return number == signal.SIGINT and self._is_agent and not join.skip_leave_on_interrupt
         if (should_leave := self._is_agent and join.leave_on_terminate) or not kubernetes.stateful_set:
             return should_leave
-        from rostra.common.kubernetes.stateful_set import is_scaled_away
-
         # Each process of the pod checks this, so that all services run until the server has left Raft.
         return await is_scaled_away(kubernetes.kubeconfig, kubernetes.stateful_set, self._process.identity.name)
 
 
 def ignore_signals() -> None:
     """Ignores signals while the interpreter shuts down, so that a late signal does not change the exit code."""
-    import asyncio
-
     loop = asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2):
         loop.remove_signal_handler(number)

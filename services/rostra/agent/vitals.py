@@ -8,7 +8,7 @@ already have, and sends nothing.
 import asyncio
 import math
 from collections.abc import Callable, Iterable, Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from prometheus_client import Gauge
 
@@ -22,9 +22,7 @@ from rostra.common.telemetry import troubles
 from rostra.common.telemetry.disk import measure_disks
 from rostra.common.text.durations import format_duration
 from rostra.errors import FOR_CLIENTS
-
-if TYPE_CHECKING:
-    from rostra.views.hub import Hub
+lazy from rostra.views.hub import Hub
 
 LAG_THRESHOLD_S: Final = 15.0
 """How long a lag must last to become a trouble: twice the default ``rpc_hold_timeout``, which covers an election or a failover."""

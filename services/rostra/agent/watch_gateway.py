@@ -3,14 +3,11 @@
 import asyncio
 import importlib
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from rostra.agent.process import Role
 from rostra.common.first_use import first_use
 from rostra.common.part import Part
-
-if TYPE_CHECKING:
-    from rostra.gateway.role import GatewayRole
+lazy from rostra.gateway.role import GatewayRole
 
 
 class WatchGateway(Part):

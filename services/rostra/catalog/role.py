@@ -14,7 +14,6 @@ import time
 from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from grpc import aio
 from msgspec import Struct, field
@@ -120,9 +119,8 @@ from rostra.v1.secrets_pb2_grpc import add_SecretsServiceServicer_to_server
 from rostra.v1.sessions_pb2_grpc import add_SessionServiceServicer_to_server
 from rostra.v1.snapshot_pb2_grpc import add_SnapshotServiceServicer_to_server
 from rostra.views.reader import CatalogWriter
-
-if TYPE_CHECKING:
-    from rostra.catalog.federation.link_route import OutgoingLink
+lazy from rostra.catalog.backup.schedule import BackupSchedule
+lazy from rostra.catalog.federation.link_route import OutgoingLink
 
 log = logging.getLogger("rostra.catalog")
 
@@ -535,8 +533,6 @@ class CatalogRole:
         if settings is None:
             await announcing(lambda: None)
             return
-        from rostra.catalog.backup.schedule import BackupSchedule  # imported only on servers with backups
-
         schedule = BackupSchedule(
             self._parts, settings.to, settings.interval_s, settings.keep, keep_daily=settings.keep_daily, data_dir=settings.data_dir
         )

@@ -6,6 +6,9 @@ It imports almost nothing, so that a server process can install its signal handl
 import gc
 import sys
 
+lazy from rostra.agent.signals import hold_signals
+lazy from rostra.cli.main import main as run
+
 STARTUP_GC_THRESHOLD = 250_000
 """More objects than startup allocates. Garbage collections during startup would take a tenth of its time and free almost nothing."""
 SERVERS = frozenset({"agent", "gossip", "consensus", "catalog", "dns", "gateway", "local"})
@@ -15,10 +18,6 @@ def main() -> int:
     """Runs the command line; returns the exit code."""
     first, second = [*sys.argv[1:3], "", ""][:2]
     if sys.platform != "win32" and first in SERVERS and (not second or second.startswith("-")):  # rostra catalog nodes is a client
-        from rostra.agent.signals import hold_signals
-
         hold_signals()
         gc.set_threshold(STARTUP_GC_THRESHOLD)  # until rostra.common.telemetry.garbage sets it
-    from rostra.cli.main import main as run
-
     return run()

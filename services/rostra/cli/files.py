@@ -13,6 +13,7 @@ from rostra.common.files.durable import sync_directory
 from rostra.common.system import sync_file
 from rostra.common.text.text_files import decode
 from rostra.errors import BadRequest, Conflict, Unavailable
+lazy from rostra.common.text.document import plain_json
 
 FOR_ALL, FOR_OWNER = 0o644, 0o600
 
@@ -138,6 +139,4 @@ def json_of(text: str) -> Any:
     try:
         return json.loads(text)
     except ValueError, RecursionError:
-        from rostra.common.text.document import plain_json  # imported only after an error, to keep startup fast
-
         return plain_json(text)

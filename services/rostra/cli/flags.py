@@ -13,10 +13,13 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from types import SimpleNamespace
+lazy import difflib
+lazy import textwrap
 
 from rostra.cli.output import print_error
 from rostra.common.terminal import width
 from rostra.errors import BadRequest
+lazy from rostra.common.text.durations import parse_duration
 
 HELP_FLAGS = ("-h", "-help", "--h", "--help")
 WIDTH = 80
@@ -207,8 +210,6 @@ class Parser:
     def format_help(self) -> str:
         """Returns the help in Consul's layout: usage, description, and each flag with its text. Unlike in Consul, the command's own flags
         come first."""
-        import textwrap  # imported lazily, here and below, to keep startup fast
-
         usage = f"Usage: {self.prog} [options] {self.usage_arguments}".rstrip()
         paragraphs = textwrap.dedent(self.description).strip("\n").split("\n\n")
         parts = [usage, *map(_wrap_paragraph, paragraphs)]
@@ -220,16 +221,12 @@ class Parser:
 
 def _wrap_paragraph(paragraph: str) -> str:
     """Wraps a paragraph of a description. An indented paragraph is an example, and is not wrapped."""
-    import textwrap
-
     if paragraph.startswith(" "):
         return textwrap.indent(paragraph.rstrip(), "  ")
     return textwrap.fill(paragraph, width(WIDTH), initial_indent="  ", subsequent_indent="  ")
 
 
 def _flag_help(flag: Flag) -> str:
-    import textwrap
-
     name = f"-{flag.name}" + (f"=<{flag.metavar}>" if flag.metavar else "")
     text = flag.text
     if flag.choices:
@@ -269,8 +266,6 @@ def _unsigned(text: str) -> int:
 
 
 def _duration(text: str) -> float:
-    from rostra.common.text.durations import parse_duration  # imported lazily, to keep startup fast
-
     return parse_duration(text)
 
 
@@ -284,8 +279,6 @@ def key_value(text: str) -> tuple[str, str]:
 
 def did_you_mean(name: str, known: Iterable[str], *, prefix: str = "") -> str:
     """Returns a hint that names the most similar known name, or an empty string if none is similar."""
-    import difflib  # imported lazily, to keep startup fast
-
     closest = difflib.get_close_matches(name, list(known), n=1)
     return f' (did you mean "{prefix}{closest[0]}"?)' if closest else ""
 

@@ -11,6 +11,7 @@ import socket
 import time
 from collections.abc import Callable, Container, Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+lazy from typing import Any
 
 from rostra.cli import http_wire
 from rostra.cli.flags import Namespace
@@ -20,10 +21,6 @@ from rostra.client.settings import Settings, quote
 from rostra.common.text.text_files import decode
 from rostra.connecting.blocking import open_socket
 from rostra.errors import OVERLOADED, BadRequest, RostraError, Unavailable
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
 
 TIMEOUT_S = 60.0
 """The timeout of one request. It is well above the 7 s that an agent waits for a leader and the 5 s that a leaving server drains."""

@@ -13,12 +13,16 @@ import io
 import os
 import sys
 from collections.abc import Callable, Sequence
+lazy import textwrap
 
 from rostra.cli import exits
 from rostra.cli.flags import HELP_FLAGS, HelpRequested
 from rostra.cli.output import discard_pending_output, print_error, print_hint, print_line, print_text
 from rostra.common.terminal import width
 from rostra.errors import NoLeader, RostraError
+lazy from rostra.cli.http_api import NO_TOKEN_HINT, Refused
+lazy from rostra.cli.suggestions import suggest
+lazy from rostra.common.system import RUNS_AGENTS
 
 SERVERS = {
     "agent": "Run an agent: all roles of a node in one process",
@@ -225,8 +229,6 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 def _print_next_step(error: RostraError, arguments: Sequence[str]) -> None:
     """Prints advice after those errors of Consul's API that give none."""
-    from rostra.cli.http_api import NO_TOKEN_HINT, Refused  # imported lazily, to keep startup fast
-
     if not isinstance(error, Refused):
         return
     if error.needs_token:
@@ -316,8 +318,6 @@ def function_of(command: str) -> Callable[[Sequence[str]], int | None]:
 
 
 def _run_server(name: str, arguments: Sequence[str], group: Sequence[str]) -> int:
-    from rostra.common.system import RUNS_AGENTS
-
     if not RUNS_AGENTS:
         advice = "start it in a container, and set CONSUL_HTTP_ADDR to its address"
         raise RostraError(f"rostra {name}: an agent runs only on Linux and macOS; {advice}")
@@ -345,8 +345,6 @@ def _report_unknown_command(words: Sequence[str], group: Sequence[str], *, wants
         if command in MISSING:
             print_error(f"rostra {command}: rostra does not have {MISSING[command]}; see docs/reference/differences.md")
             return exits.FAILED if group else exits.NO_COMMAND
-    from rostra.cli.suggestions import suggest  # imported lazily, to keep startup fast
-
     suggestion = suggest(words, (*COMMANDS, *SERVERS))
     hint = f' (did you mean "{suggestion}"?)' if suggestion else ""
     written = written if group else words[0]
@@ -375,8 +373,6 @@ def overview() -> str:
 
 
 def _wrap(text: str, indent: str = "") -> str:
-    import textwrap  # imported lazily, to keep startup fast
-
     return textwrap.fill(text, width(WIDTH), subsequent_indent=indent, break_on_hyphens=False)
 
 

@@ -12,13 +12,13 @@ import os
 import sys
 from collections.abc import Generator, Iterable, Mapping, Sequence
 from contextlib import contextmanager, suppress
+lazy from typing import IO, Any, Self
+
+lazy from rich.console import Console
+lazy from rich.progress import BarColumn, DownloadColumn, TextColumn, TransferSpeedColumn
+lazy from rich.progress import Progress as Bar
 
 from rostra.errors import BadRequest
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import IO, Any, Self
-
 
 GAP = "  "
 COLOURS = {"green": "32", "red": "31", "yellow": "33", "dim": "2", "bold": "1"}
@@ -125,9 +125,6 @@ def with_progress[Item](items: Sequence[Item], what: str) -> Iterable[Item]:
     if len(items) < MIN_ITEMS_FOR_PROGRESS or not sys.stderr.isatty() or os.environ.get("TERM", "dumb") == "dumb":
         yield from items
         return
-    from rich.console import Console
-    from rich.progress import Progress as Bar
-
     with Bar(console=Console(stderr=True), transient=True, redirect_stdout=False) as bar:
         yield from bar.track(items, description=what)
 
@@ -182,10 +179,6 @@ class Progress:
     def __init__(self, doing: str, total: int | None = None, *, is_shown: bool = True) -> None:
         self._bar: Any = None
         if is_shown and sys.stderr.isatty() and os.environ.get("TERM", "dumb") != "dumb":
-            from rich.console import Console
-            from rich.progress import BarColumn, DownloadColumn, TextColumn, TransferSpeedColumn
-            from rich.progress import Progress as Bar
-
             columns = (TextColumn("{task.description}"), BarColumn(), DownloadColumn(), TransferSpeedColumn())
             self._bar = Bar(*columns, console=Console(stderr=True), transient=True)
             self._task = self._bar.add_task(doing, total=total)

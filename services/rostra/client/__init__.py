@@ -31,8 +31,6 @@ docs/guides/use/python.md has more.
 ``settings``       address, token and TLS, shared with the CLI
 """
 
-from importlib import import_module
-
 from rostra.client.errors import (
     BadAnswer,
     BadSetting,
@@ -46,42 +44,27 @@ from rostra.client.errors import (
     OutcomeUnknown,
     Refused,
 )
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from rostra.client.client import Client
-    from rostra.client.values import (
-        CRITICAL,
-        PASSING,
-        WARNING,
-        Check,
-        CheckResult,
-        Difference,
-        Entry,
-        History,
-        Instance,
-        KeyChange,
-        Known,
-        KnownSettings,
-        Node,
-        Rollback,
-        Service,
-        ServiceChange,
-        Status,
-        Version,
-    )
-else:
-
-    def __getattr__(name: str) -> object:
-        """Imports these names at their first use. The commands need only ``settings``, and ``values`` is slow to import."""
-        if name not in __all__:
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        globals()[name] = getattr(import_module("rostra.client.client" if name == "Client" else "rostra.client.values"), name)
-        return globals()[name]
-
-    def __dir__() -> list[str]:
-        return sorted({*globals(), *__all__})
-
+lazy from rostra.client.client import Client
+lazy from rostra.client.values import (
+    CRITICAL,
+    PASSING,
+    WARNING,
+    Check,
+    CheckResult,
+    Difference,
+    Entry,
+    History,
+    Instance,
+    KeyChange,
+    Known,
+    KnownSettings,
+    Node,
+    Rollback,
+    Service,
+    ServiceChange,
+    Status,
+    Version,
+)
 
 __all__ = [
     "CRITICAL",

@@ -16,6 +16,7 @@ from contextlib import suppress
 from datetime import datetime
 from functools import cache, partial, reduce, wraps
 from typing import Any, Final, cast
+lazy import json
 
 from rostra.client.errors import BadSetting
 
@@ -115,8 +116,6 @@ def _mapping(convert_item: Convert, name: str, value: Any) -> Mapping[str, Any]:
 
 
 def _json(name: str, value: Any) -> Any:
-    import json  # rarely needed, and slow to import
-
     try:
         json.dumps(value)
     except (TypeError, ValueError) as error:

@@ -6,17 +6,19 @@ take.
 
 import math
 from types import TracebackType
-from typing import TYPE_CHECKING, Self, cast
+from typing import Self, cast
 
 from rostra.client.arguments import checked
-
-if TYPE_CHECKING:
-    from rostra.client.agent import Agent
-    from rostra.client.catalog import Catalog
-    from rostra.client.health import Health
-    from rostra.client.keys import Keys
-    from rostra.client.locks import Election, Lock
-    from rostra.client.sessions import Sessions
+lazy from rostra.client.agent import Agent
+lazy from rostra.client.catalog import Catalog
+lazy from rostra.client.choosing import Chooser
+lazy from rostra.client.health import Health
+lazy from rostra.client.http import Http
+lazy from rostra.client.key_settings import new_settings_cache
+lazy from rostra.client.keys import Keys
+lazy from rostra.client.locks import Election, Lock
+lazy from rostra.client.sessions import Sessions
+lazy from rostra.client.settings import Settings
 
 
 class Client:
@@ -52,16 +54,6 @@ class Client:
         tls_server_name: str = "",
         answer_size_max: int = 256 * 1024 * 1024,
     ) -> None:
-        from rostra.client.agent import Agent
-        from rostra.client.catalog import Catalog
-        from rostra.client.choosing import Chooser
-        from rostra.client.health import Health
-        from rostra.client.http import Http
-        from rostra.client.key_settings import new_settings_cache
-        from rostra.client.keys import Keys
-        from rostra.client.sessions import Sessions
-        from rostra.client.settings import Settings
-
         settings = Settings(
             address=address,
             token=token,
@@ -97,8 +89,6 @@ class Client:
         if it is not free within ``wait``; a free lock is taken even with ``wait=0``.
 
         By default, the ``lock_delay`` is the ``ttl``, but 15 to 60 s. A shorter one allows two holders if the agent leaves the cluster."""
-        from rostra.client.locks import Lock
-
         return Lock(self._http, key, cast(bytes, value), ttl, lock_delay, wait)
 
     @checked
@@ -106,8 +96,6 @@ class Client:
         self, key: str, *, value: bytes | str = b"", ttl: float = 15.0, lock_delay: float | None = None, wait: float | None = None
     ) -> Election:
         """Like ``lock``: the caller is the leader within ``async with``. Its ``value`` identifies it to the other candidates."""
-        from rostra.client.locks import Election
-
         return Election(self._http, key, cast(bytes, value), ttl, lock_delay, wait)
 
     async def close(self) -> None:

@@ -10,12 +10,10 @@ import sys
 from binascii import b2a_base64
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+lazy import ssl
+lazy from urllib.parse import urlsplit
 
 from rostra.client.errors import BadSetting
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    import ssl
 
 DEFAULT_ADDRESS = "127.0.0.1:8500"
 
@@ -81,8 +79,6 @@ class Settings:
         """Returns the TLS context, or None without TLS. It trusts the configured CAs, or those of the system if there are none."""
         if not self.agent.is_tls:
             return None
-        import ssl
-
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         # The same flags as in rostra.common.net.client_tls, which explains them.
@@ -151,8 +147,6 @@ def _split(address: str) -> tuple[str, int | None, str]:
     """Returns the host, the port and the path. Imports ``urllib`` only for an unusual address."""
     if (plain := re.fullmatch(r"([a-z0-9.-]+):([0-9]{1,5})", address)) and int(plain[2]) < 65536:
         return plain[1], int(plain[2]), ""
-    from urllib.parse import urlsplit
-
     parts = urlsplit(f"//{address}")
     return parts.hostname or "", parts.port, parts.path
 

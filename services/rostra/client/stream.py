@@ -22,7 +22,7 @@ from dataclasses import replace
 from functools import partial
 from itertools import cycle
 from types import TracebackType
-from typing import TYPE_CHECKING, Final, Self
+from typing import Final, Self
 
 from rostra.client.arguments import checked
 from rostra.client.errors import BadSetting, ClientError, Forbidden, NotReachable, Refused
@@ -30,9 +30,7 @@ from rostra.client.program import Program as Program
 from rostra.client.program import Result as Result
 from rostra.client.settings import Settings
 from rostra.client.values import CRITICAL, Check, Service, Status
-
-if TYPE_CHECKING:
-    from rostra.client.stream_calls import Server
+lazy from rostra.client.stream_calls import Server, message_of
 
 log = logging.getLogger("rostra.client")
 
@@ -134,8 +132,6 @@ class Registration:
         await self._change(replace(self._desired, service=service), timeout)
 
     async def __aenter__(self) -> Self:
-        from rostra.client.stream_calls import Server
-
         servers = [Server(settings) for settings in self._server_settings]
         random.shuffle(servers)
         self._is_leaving = False
@@ -158,8 +154,6 @@ class Registration:
             raise ClientError("the registration is not active: use `async with`")
         if self._pid != os.getpid():
             raise ClientError("the registration belongs to the parent process: register after the fork")
-        from rostra.client.stream_calls import message_of
-
         message_of(program)  # a value of a wrong type must fail here, not in the task
         confirmation: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._desired = program

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from enum import Enum
 from typing import Any, Final, Literal
+lazy from urllib.parse import urlsplit
 
 from rostra.client.arguments import check_fields
 
@@ -312,8 +313,6 @@ def _host_and_port(address: str) -> tuple[str, int]:
     is_url = "://" in text
     if not (is_url or text.startswith("[") or text.count(":") == 1):
         return text, 0
-    from urllib.parse import urlsplit  # rarely needed, and slow to import
-
     try:
         parts = urlsplit(text if is_url else f"//{text}")
         return parts.hostname or address, parts.port or 0

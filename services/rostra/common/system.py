@@ -12,6 +12,9 @@ import time
 from collections.abc import Generator
 from pathlib import Path
 from typing import Final
+lazy import ctypes
+lazy import fcntl
+lazy import tempfile
 
 from rostra.common.environment import set_own_variable
 
@@ -44,8 +47,6 @@ _XUCRED_BYTES: Final = 76
 def sync_file(descriptor: int) -> None:
     """Makes a file or directory durable. On macOS, ``fsync`` alone leaves the data in the cache of the drive."""
     if IS_MACOS:
-        import fcntl
-
         try:
             fcntl.fcntl(descriptor, _F_FULLFSYNC)
             return
@@ -89,8 +90,6 @@ def terminate_with_parent(parent: int) -> None:
         os.kill(os.getpid(), signal.SIGTERM)
 
     if not IS_MACOS:
-        import ctypes
-
         ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_PDEATHSIG, signal.SIGTERM)
     elif os.getppid() == parent:
         threading.Thread(target=watch, name="parent process", daemon=True).start()
@@ -117,8 +116,6 @@ def peer_user(connection: socket.socket) -> int:
 
 def socket_directory(room: int = _SOCKET_NAME_ROOM) -> str:
     """Returns the directory for temporary files, or ``/tmp`` if its path leaves fewer than ``room`` bytes for a unix socket."""
-    import tempfile
-
     usual = tempfile.gettempdir()
     return usual if len(os.fsencode(usual)) + room <= SOCKET_PATH_MAX else "/tmp"  # noqa: S108
 
@@ -134,8 +131,6 @@ def temporary_socket(kind: socket.SocketKind) -> Generator[socket.socket]:
     with contextlib.ExitStack() as stack:
         address = ""  # unix(7), "Autobind feature"
         if IS_MACOS:
-            import tempfile
-
             address = os.path.join(stack.enter_context(tempfile.TemporaryDirectory(prefix="rostra-", dir=socket_directory())), "socket")
         bound = stack.enter_context(socket.socket(socket.AF_UNIX, kind))
         bound.bind(address)

@@ -31,6 +31,7 @@ from rostra.config.merged import Merged
 from rostra.config.raw_values import Diagnostics
 from rostra.config.values import shown
 from rostra.errors import BadRequest, ConfigError, RostraError
+lazy from rostra.common.backup.archive import GZIP_MAGIC, is_sealed
 
 ORIGIN: Final = "admission"
 INTERNAL_TLS: Final = "tls.internal_rpc"
@@ -273,8 +274,6 @@ def is_pipe(path: str) -> bool:
 
 def _read_unless_backup(path: str) -> bytes | None:
     """Returns the content of the file, or None if the path is a backup. A bucket, a directory and a pipe always count as a backup."""
-    from rostra.common.backup.archive import GZIP_MAGIC, is_sealed  # imported late, so that only -init-from pays for it
-
     if "://" in path or (os.path.exists(path) and not os.path.isfile(path)):
         return None
     with open(path, "rb") as file:

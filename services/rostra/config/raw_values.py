@@ -1,6 +1,7 @@
 """Values from all sources before the merge, with their origins, and the problems and warnings found while reading."""
 
 from collections.abc import Callable, Iterable
+lazy import difflib
 
 from msgspec import Struct, field
 
@@ -110,7 +111,5 @@ def is_off(value: Value) -> bool:
 
 def did_you_mean(name: str, known: Iterable[str], *, prefix: str = "") -> str:
     """Returns `` (did you mean "..."?)`` with the most similar known name, or an empty string if none is similar."""
-    import difflib  # imported late, because only an error needs it
-
     nearest = difflib.get_close_matches(name, list(known), n=1, cutoff=0.6)
     return f' (did you mean "{prefix}{nearest[0]}"?)' if nearest else ""

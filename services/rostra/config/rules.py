@@ -21,6 +21,8 @@ from rostra.config.merged import Merged
 from rostra.config.raw_values import Diagnostics, did_you_mean
 from rostra.config.roles import SERVER_ROLES, STATEFUL_ROLES
 from rostra.config.values import shown
+lazy from rostra.common.backup.schedule import NOT_SEALED, bucket_and_prefix
+lazy from rostra.common.backup.seal import public_key
 
 HTTP_ALIASES = {
     "limits.http_max_request_body_size": "http_config.max_body_bytes",
@@ -241,11 +243,7 @@ def check_backups(merged: Merged, diagnostics: Diagnostics) -> None:
         merged.derive("backup.keep_daily", 0, merged.origin("backup.keep"))
     if not any(key.startswith("backup.") for key in merged.given):
         return
-    from rostra.common.backup.schedule import NOT_SEALED, bucket_and_prefix
-
     if values["backup.seal_to"] not in ("", NOT_SEALED):
-        from rostra.common.backup.seal import public_key  # imported late, so that only a server that encrypts backups pays for it
-
         try:
             public_key(values["backup.seal_to"])
         except ValueError as error:

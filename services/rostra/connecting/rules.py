@@ -4,10 +4,7 @@ failure is reported. No I/O."""
 import errno
 from collections.abc import Iterable, Sequence
 from itertools import zip_longest
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
+lazy from typing import Any
 
 NEXT_ADDRESS_S = 0.3
 """The next attempt starts after this time, or after a failure. Earlier attempts continue (RFC 8305, section 5)."""

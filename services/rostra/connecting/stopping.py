@@ -8,10 +8,8 @@ import asyncio
 import math
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from grpc import aio
+lazy from grpc import aio
 
 
 @asynccontextmanager

@@ -7,6 +7,7 @@ from rostra.dns.core.answer import Answer
 from rostra.dns.core.core import OutsideName
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.shares import Shares
+lazy from rostra.dns.recursor import Recursor
 
 
 class Recursion(Protocol):
@@ -35,6 +36,4 @@ def make_recursion(settings: DnsSettings, source: random.Random) -> Recursion:
     """Returns the recursor for these settings. Raises ``ConfigError`` if one of ``recursors`` is not an IP address."""
     if not settings.recursors:
         return NoRecursion()
-    from rostra.dns.recursor import Recursor  # dnspython takes 14 MiB: imported only if it is needed
-
     return Recursor(settings, source)

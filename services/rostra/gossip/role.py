@@ -4,7 +4,7 @@ import asyncio
 import logging
 import random
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rostra.common.model.identity import Identity
 from rostra.common.telemetry.metrics import expose_stats
@@ -13,9 +13,7 @@ from rostra.gossip.metrics import GOSSIP
 from rostra.gossip.pool import Pool, PoolConfig
 from rostra.gossip.servers import flood_join, is_known_to_servers, report_servers
 from rostra.gossip.servicer import GossipServicer
-
-if TYPE_CHECKING:
-    from rostra.gossip.replicated_keys import ReplicatedKeys
+lazy from rostra.gossip.replicated_keys import ReplicatedKeys
 
 log = logging.getLogger("rostra.gossip")
 

@@ -9,7 +9,7 @@ through gossip.
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import Any, Final, Protocol
 
 from rostra.common.loop.beats import until_beat_s
 from rostra.common.model.coordinates import Coordinate
@@ -30,9 +30,7 @@ from rostra.gossip.wire.errors import Reason
 from rostra.gossip.wire.serf_messages import UserEvent
 from rostra.v1 import common_pb2, gossip_pb2, gossip_pb2_grpc
 from rostra.version import VERSION
-
-if TYPE_CHECKING:
-    from rostra.gossip.replicated_keys import ReplicatedKeys
+lazy from rostra.gossip.replicated_keys import ReplicatedKeys
 
 FETCH_KEY: Final = (
     "A member fetches the current gossip key as soon as it reaches a server: restart the client with -retry-join=ADDRESS of a server, or "

@@ -34,9 +34,10 @@ from rostra.local.ttl_states import TtlStates
 from rostra.local.watched_writer import WatchedWriter
 from rostra.views.access.callers import Callers
 from rostra.views.reader import Reader, Writer
+lazy from rostra.local.sources.feed import Feed
 
 if TYPE_CHECKING:
-    from rostra.local.sources.feed import Feed, Source
+    from rostra.local.sources.feed import Source
 
 
 class LocalSettings(Struct, frozen=True):
@@ -119,12 +120,8 @@ class LocalRole:
             tokens=tokens,
             tls_for_checks=settings.tls_for_checks,
         )
-        self._feeds: list[Feed] = []
+        self._feeds = [Feed(source, self._driver) for source in settings.sources]
         """One for each source. It runs the source and registers the services that it finds."""
-        if settings.sources:
-            from rostra.local.sources import feed  # only a node with a source pays for it
-
-            self._feeds = [feed.Feed(source, self._driver) for source in settings.sources]
         self._gone_tokens = GoneTokens(state, tokens, callers) if callers is not None else None
         """Reports in ``rostra status`` if a token in use no longer exists."""
         self._orders = MaintenanceOrders(self._driver, servers, tokens)

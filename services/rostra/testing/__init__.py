@@ -13,22 +13,9 @@
 Tests use the types ``Agent``, ``Cluster`` and ``StartCluster`` for their annotations.
 """
 
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from rostra.testing.agent import Agent, AgentFailed
-    from rostra.testing.cluster import Cluster, StartCluster
-    from rostra.testing.service import Service
+# pytest imports this package in every run.
+lazy from rostra.testing.agent import Agent, AgentFailed
+lazy from rostra.testing.cluster import Cluster, StartCluster
+lazy from rostra.testing.service import Service
 
 __all__ = ["Agent", "AgentFailed", "Cluster", "Service", "StartCluster"]
-
-_MODULES = {"Agent": "agent", "AgentFailed": "agent", "Cluster": "cluster", "Service": "service", "StartCluster": "cluster"}
-
-
-def __getattr__(name: str) -> Any:
-    """Imports a class when it is used for the first time, because pytest imports this package in every run."""
-    if name not in _MODULES:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    from importlib import import_module
-
-    return getattr(import_module(f"{__name__}.{_MODULES[name]}"), name)

@@ -11,17 +11,15 @@ from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from http import HTTPStatus
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import Final, Protocol
 
 from rostra.common.system import has_address, temporary_socket
 from rostra.testing.addresses import SHARED_HOST, Ports, reserved_ports
 from rostra.testing.requests import Answer, send_request
 from rostra.testing.service import Service
-
-if TYPE_CHECKING:
-    from rostra.client.sync import Client
-    from rostra.testing.forked import Forked
-    from rostra.testing.spawned import Spawned
+lazy from rostra.client.sync import Client
+lazy from rostra.testing.forked import Forked
+lazy from rostra.testing.spawned import Spawned
 
 START_LIMIT_S: Final = 30.0
 EXIT_TIMEOUT_S: Final = 20.0
@@ -98,8 +96,6 @@ class Agent:
     def client(self) -> Client:
         """A client of this agent, for tests without async. In others: ``async with rostra.client.Client(agent.url) as client``."""
         if self._client is None:
-            from rostra.client.sync import Client
-
             self._client = Client(self.url, token=self.token)
         return self._client
 

@@ -3,12 +3,10 @@
 import time
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import Final, Protocol
 
 from rostra.testing.agent import Agent, Endpoint
-
-if TYPE_CHECKING:
-    from rostra.testing.launcher import Launcher
+lazy from rostra.testing.launcher import Launcher
 
 AGENTS_MAX: Final = 9
 LEADER_LIMIT_S: Final = 20.0

@@ -20,6 +20,12 @@ from collections.abc import Callable, Mapping
 from importlib import import_module
 from typing import Any, Final, NoReturn
 
+lazy from rostra.agent.workers import PARENT_VARIABLE
+lazy from rostra.cli.entry import main as run
+lazy from rostra.common.rpc.handlers import Handlers
+lazy from rostra.common.telemetry import logs
+lazy from rostra.testing import faults
+
 MODULES: Final = (
     "agent.main", *(f"agent.compose.{name}" for name in ("catalog", "consensus", "dns", "gateway", "gossip", "local")),
     "cli.entry", "cli.main", "consensus.raft.role", "gateway.grpc_port.port", "xds.servicer",
@@ -35,14 +41,9 @@ _HUNG_UP: Final = 0
 def main() -> NoReturn:
     """Serves a test run, whose agents accept fault commands (``faults``). The argument is the directory of the run, which is deleted at the
     end."""
-    from rostra.testing import faults
-
     faults.install_clock()
     import_agent(_prepare_metrics)
     faults.install_network()
-    from rostra.agent.workers import PARENT_VARIABLE
-    from rostra.common.telemetry import logs
-
     logs.is_synchronous = True
 
     def prepare(_: object) -> None:
@@ -70,8 +71,6 @@ def import_agent(before_freeze: Callable[[], object] = lambda: None) -> None:
 
 def _prepare_metrics() -> None:
     """Creates the metrics of all gRPC methods, which takes each agent 5 ms otherwise. Only for agents with all roles."""
-    from rostra.common.rpc.handlers import Handlers
-
     for name in tuple(sys.modules):
         if name.startswith("rostra.v1.") and name.endswith("_pb2_grpc"):
             module = sys.modules[name]
@@ -194,8 +193,6 @@ def _run(request: Mapping[str, Any], files: list[int], variables: frozenset[str]
     os.environ.update(request["environment"])
     sys.argv = ["rostra", *request["arguments"]]
     prepare(request)
-    from rostra.cli.entry import main as run
-
     return run()
 
 

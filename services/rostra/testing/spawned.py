@@ -10,6 +10,10 @@ from pathlib import Path
 from typing import Final
 
 from rostra.common.system import disable_grpc_fork_handlers
+lazy from rostra.agent.workers import PARENT_VARIABLE
+lazy from rostra.cli.entry import main as run
+lazy from rostra.common.telemetry import logs
+lazy from rostra.testing import faults
 
 _STOP_LIMIT_S: Final = 15.0
 """Longer than a leader tries to transfer its leadership."""
@@ -49,15 +53,9 @@ class Spawner:
 def main() -> int:
     """Runs an agent that accepts fault commands (``faults``). The first argument is the process ID of the test run."""
     disable_grpc_fork_handlers()
-    from rostra.testing import faults
-
     faults.install_clock()
     faults.install_network()
     faults.accept_commands()
-    from rostra.agent.workers import PARENT_VARIABLE
-    from rostra.cli.entry import main as run
-    from rostra.common.telemetry import logs
-
     logs.is_synchronous = True
     os.environ[PARENT_VARIABLE] = sys.argv.pop(1)
     return run()

@@ -47,6 +47,7 @@ from rostra.v1 import gossip_pb2_grpc
 from rostra.views.access.senders import CachedSenders
 from rostra.views.hub import Hub
 from rostra.views.servers import Servers
+lazy from rostra.gateway.grpc_port.replica_servicer import with_virtual_sessions
 
 if TYPE_CHECKING:
     from rostra.gateway.grpc_port.replica_servicer import ReplicaAgent
@@ -88,8 +89,6 @@ def build_port(backends: GrpcBackends, settings: GrpcSettings, credentials: grpc
     handlers, ready = _forwarded(backends, settings)
     handlers.merge(backends.handlers)
     if backends.replica is not None:
-        from rostra.gateway.grpc_port.replica_servicer import with_virtual_sessions
-
         handlers = with_virtual_sessions(handlers, backends.replica, identity.datacenter)
         ready |= dict.fromkeys(("rostra.v1.GossipService", "rostra.v1.AgentService"), backends.servers.is_known)
     gossip = PublicGossip(channels.held("gossip"), hub.callers, identity.name)  # type: ignore[abstract] # only the public methods

@@ -8,6 +8,10 @@ import time
 from collections.abc import Callable
 from typing import Final
 
+lazy from cryptography import x509
+lazy from cryptography.hazmat.primitives.hashes import SHA1
+lazy from cryptography.hazmat.primitives.serialization import Encoding
+
 from rostra.agent.file_watch import Stamps, stamps_of
 from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.files.disk_threads import on_disk
@@ -60,10 +64,6 @@ def _parse_authorities(files: list[bytes], own_certificate: bytes) -> tuple[Auth
 
     On a server with ``auto_encrypt``, ``own_certificate`` is empty. The active CA is then the one that the server signs with.
     """
-    from cryptography import x509
-    from cryptography.hazmat.primitives.hashes import SHA1
-    from cryptography.hazmat.primitives.serialization import Encoding
-
     found = list(dict.fromkeys(each for data in files for each in x509.load_pem_x509_certificates(data)))
     if own_certificate:
         issuer = x509.load_pem_x509_certificate(own_certificate).issuer

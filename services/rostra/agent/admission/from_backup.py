@@ -24,6 +24,7 @@ from rostra.common.model.first_index import BackupPoint, first_index, recovery_w
 from rostra.common.system import sync_file
 from rostra.config import Loaded, Settings
 from rostra.errors import RostraError
+lazy from rostra.common.backup.sources import open_backup
 
 log = logging.getLogger("rostra.agent")
 
@@ -33,8 +34,6 @@ PROGRESS_EVERY_S: Final = 5.0
 
 def secrets_in_backup(loaded: Loaded) -> tuple[ClusterSecrets, str, BackupPoint]:
     """Verifies the whole backup, and copies it if the catalog uses this directory. Returns its secrets, datacenter, index and time."""
-    from rostra.common.backup.sources import open_backup  # imported here, because no other start needs it
-
     admission = loaded.settings.admission
     copy = _copy_path(loaded.settings)
     keeps_copy = shares_directory_with_catalog(loaded.settings)

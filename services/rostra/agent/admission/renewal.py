@@ -10,7 +10,6 @@ import logging
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 from rostra.agent.admission.auto_encrypt import AutoEncrypt
 from rostra.agent.admission.environment import REAL_ENVIRONMENT, Environment
@@ -31,9 +30,7 @@ from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.telemetry import troubles
 from rostra.config import Settings
 from rostra.errors import RostraError
-
-if TYPE_CHECKING:
-    from rostra.agent.admission.from_log import OpenLog
+lazy from rostra.agent.admission.from_log import OpenLog
 
 log = logging.getLogger("rostra.agent")
 

@@ -15,7 +15,7 @@ import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -43,9 +43,7 @@ from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.telemetry import troubles
 from rostra.config import Settings
 from rostra.errors import PermissionDenied, RostraError, Unavailable
-
-if TYPE_CHECKING:
-    from rostra.agent.admission.from_log import OpenLog
+lazy from rostra.agent.admission.from_log import OpenLog
 
 log = logging.getLogger("rostra.agent")
 

@@ -20,7 +20,7 @@ from collections.abc import Generator
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -49,9 +49,9 @@ from rostra.config import Loaded, Settings
 from rostra.config.addresses.machine import is_unspecified
 from rostra.config.admission import why_no_cluster_file
 from rostra.errors import RostraError
-
-if TYPE_CHECKING:
-    from rostra.agent.admission.from_log import OpenLog
+lazy from rostra.agent.admission.from_backup import secrets_in_backup
+lazy from rostra.agent.admission.from_log import OpenLog
+lazy from rostra.agent.consul.take_over import take_over
 
 log = logging.getLogger("rostra.agent")
 
@@ -119,8 +119,6 @@ def _refuse_used_directory(settings: Settings) -> None:
     data = Path(settings.server.data_dir)
     if not settings.admission.is_on:
         if is_inside_consul_directory(data):
-            from rostra.agent.consul.take_over import take_over
-
             take_over(settings)  # the takeover must be the first write to this directory
     elif (
         is_inside_consul_directory(data)
@@ -274,8 +272,6 @@ def _bootstrap_secrets(loaded: Loaded) -> tuple[ClusterSecrets, str, BackupPoint
     settings = loaded.settings
     if not settings.admission.init_from:
         return new_cluster_secrets(settings.dns.domain), settings.identity.datacenter, NO_BACKUP
-    from rostra.agent.admission.from_backup import secrets_in_backup
-
     try:
         return secrets_in_backup(loaded)
     except RostraError as error:

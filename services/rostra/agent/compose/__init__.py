@@ -13,16 +13,6 @@
 A builder is imported at its first use, so that a process loads only its own services.
 """
 
-from importlib import import_module
-from typing import TYPE_CHECKING
+lazy from rostra.agent.compose import catalog, consensus, dns, gateway, gossip, local, node, replica, views
 
 __all__ = ["catalog", "consensus", "dns", "gateway", "gossip", "local", "node", "replica", "views"]
-
-if TYPE_CHECKING:
-    from rostra.agent.compose import catalog, consensus, dns, gateway, gossip, local, node, replica, views
-else:
-
-    def __getattr__(name: str) -> object:
-        if name not in __all__:
-            raise AttributeError(name)
-        return import_module(f"{__name__}.{name}")

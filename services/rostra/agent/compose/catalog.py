@@ -9,7 +9,7 @@ Offers: CatalogService, CatalogStreamService, KeyValueService, SessionService, R
 
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec.structs import asdict
 
@@ -31,9 +31,10 @@ from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.handlers import Handlers
 from rostra.config import Settings
 from rostra.config.settings import Audit
-
-if TYPE_CHECKING:
-    from rostra.agent.compose.consensus import Consensus
+lazy from rostra.agent.admission.from_backup import pending_backup
+lazy from rostra.agent.admission.link_dialler import LinkDialler
+lazy from rostra.agent.compose.admission import admission_settings, build_admission_port, secrets_settings
+lazy from rostra.agent.compose.consensus import Consensus
 
 HEARTBEAT_S: Final = 0.1
 """Raft's heartbeat interval at a multiplier of 1 (``rostra.consensus.core.timing``)."""
@@ -50,8 +51,6 @@ def build(process: ProcessContext, members: GossipClient, consensus: Consensus |
     role.add_servicers(handlers)
     parts: tuple[Role, ...] = (role,)
     if process.settings.admission.issues and not process.settings.roles.observer:
-        from rostra.agent.compose.admission import build_admission_port
-
         parts = (role, build_admission_port(process, role))
     measures = {"datacenter_unreachable": DatacenterMonitor(role.datacenters).measure}
     return Service(role=role, parts=parts, handlers=handlers, measures=measures)
@@ -63,9 +62,6 @@ def _settings(process: ProcessContext) -> CatalogSettings:
     admission = secrets = dialler = None
     data_dir = Path(server.data_dir) if server.data_dir else None
     if process.settings.admission.is_on and process.settings.server.enabled:
-        from rostra.agent.admission.link_dialler import LinkDialler
-        from rostra.agent.compose.admission import admission_settings, secrets_settings
-
         admission = admission_settings(process.settings)
         secrets = secrets_settings(process.settings)
         dialler = LinkDialler  # imported now: links arrive through the Raft log, where a failed import would stop the server
@@ -113,8 +109,6 @@ def _first_backup(process: ProcessContext) -> FirstBackup | None:
     """Returns the backup of ``-init-from`` if the catalog has yet to restore it, and otherwise None."""
     if not process.settings.admission.is_on or process.settings.roles.observer:
         return None
-    from rostra.agent.admission.from_backup import pending_backup
-
     pending = pending_backup(process.settings)
     return None if pending is None else FirstBackup(*pending)
 

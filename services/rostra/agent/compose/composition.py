@@ -8,7 +8,7 @@ to no node. ``node.node.own`` describes this process to the node's other process
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from importlib import import_module
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from msgspec import Struct
 
@@ -18,6 +18,11 @@ from rostra.agent.context import Component, ProcessContext, combine, readiness_o
 from rostra.agent.control import Control
 from rostra.agent.listeners.listeners import build_listeners
 from rostra.agent.process import Listener, Role
+
+if TYPE_CHECKING:
+    from rostra.agent.compose.consensus import Consensus
+    from rostra.agent.compose.gateway import Gateway
+    from rostra.agent.compose.views import Views
 
 LAZY_MODULES: Final = {
     "": ("re2",),
@@ -98,9 +103,9 @@ class Composition(Struct, frozen=True, kw_only=True):
     client_facing: Sequence[Listener]
     """The parts and listeners that serve clients or act as one, such as the watches. They stop first."""
     control: Control
-    consensus: builders.consensus.Consensus | None
-    views: builders.views.Views | None
-    gateway: builders.gateway.Gateway | None
+    consensus: Consensus | None
+    views: Views | None
+    gateway: Gateway | None
     drain: Callable[[], Awaitable[None]] | None
     """Marks a replica (DNS or gateway without a node) as not ready, and waits until load balancers have noticed."""
     sign_off: Callable[[], Awaitable[None]] | None

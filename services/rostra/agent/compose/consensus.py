@@ -20,11 +20,14 @@ from rostra.common.rpc.handlers import Handlers
 from rostra.config.network import announced_host
 from rostra.v1.consensus_pb2_grpc import add_ConsensusServiceServicer_to_server
 from rostra.v1.raft_pb2_grpc import add_RaftServiceServicer_to_server
+lazy from rostra.agent.admission.joining_node import LateAdmission
+lazy from rostra.agent.compose.etcd import build_on_etcd
+lazy from rostra.consensus.core.timing import scaled_timing
+lazy from rostra.consensus.etcd.role import EtcdRole
+lazy from rostra.consensus.raft.role import ConsensusRole, ConsensusSettings
 
 if TYPE_CHECKING:  # a process imports only the backend that it uses
     from rostra.agent.compose.etcd import EtcdFiles
-    from rostra.consensus.etcd.role import EtcdRole
-    from rostra.consensus.raft.role import ConsensusRole
 
 
 def build(process: ProcessContext, members: GossipClient) -> Consensus:
@@ -33,8 +36,6 @@ def build(process: ProcessContext, members: GossipClient) -> Consensus:
     helpers: Sequence[Role] = ()
     in_process_log = files = None
     if settings.etcd.is_on:
-        from rostra.agent.compose.etcd import build_on_etcd
-
         role, files = build_on_etcd(process, members)
     else:
         role, helpers = _build_on_raft(process, members)
@@ -53,9 +54,6 @@ class Consensus(Service["ConsensusRole | EtcdRole"], frozen=True, kw_only=True):
 
 def _build_on_raft(process: ProcessContext, members: GossipClient) -> tuple[ConsensusRole, Sequence[Role]]:
     """Returns the service, and the parts that start before it."""
-    from rostra.consensus.core.timing import scaled_timing
-    from rostra.consensus.raft.role import ConsensusRole, ConsensusSettings
-
     # Only a server that started from ``cluster.json`` has the servers' invitation among its first tokens.
     settings, identity, first_tokens = process.settings, process.identity, process.settings.admission.first_tokens
     has_cluster_file = first_tokens is not None and bool(first_tokens.server_invitation)
@@ -87,8 +85,6 @@ def _build_on_raft(process: ProcessContext, members: GossipClient) -> tuple[Cons
     if settings.is_joining_dev and {"gossip", "catalog"}.issubset(settings.roles.run):
         helpers.append(role.build_dev_merge(restart_to_join))
     if has_cluster_file:
-        from rostra.agent.admission.joining_node import LateAdmission
-
         helpers.append(LateAdmission(settings, lambda: bool(role.consensus.core.cluster_id)))
     return role, helpers
 

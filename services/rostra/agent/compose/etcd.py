@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import grpc
 from grpc import aio
@@ -35,9 +35,7 @@ from rostra.consensus.etcd.startup_client import StartupClient
 from rostra.consensus.storage.lmdb_store import LOG_FILE
 from rostra.consensus.storage.recovery import FILE
 from rostra.errors import ConfigError, RostraError
-
-if TYPE_CHECKING:
-    from rostra.agent.admission.from_log import LogReader
+lazy from rostra.agent.admission.from_log import LogReader
 
 log = logging.getLogger("rostra.agent")
 
@@ -72,8 +70,6 @@ def build_on_etcd(process: ProcessContext, gossip: GossipClient) -> tuple[EtcdRo
 @asynccontextmanager
 async def open_log(settings: Settings, datacenter: str, *, backup: BackupPoint = NO_BACKUP) -> AsyncGenerator[LogReader]:
     """Opens the log in etcd for reading, before the roles of an admitted server start and take a lease."""
-    from rostra.agent.admission.from_log import LogReader  # it imports the catalog
-
     restrict_grpc(settings.tls)
     etcd, rng = settings.etcd, random.Random()
     members = EtcdFiles(etcd, rng).members

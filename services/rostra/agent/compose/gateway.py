@@ -11,7 +11,7 @@ Offers: NodeService and AggregatedDiscoveryService. Its gRPC port also has the p
 from collections.abc import Sequence
 from functools import partial
 from importlib import import_module
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from grpc import aio
 
@@ -50,11 +50,16 @@ from rostra.gateway.role import GatewayRole
 from rostra.v1 import agent_pb2, agent_pb2_grpc, processes_pb2_grpc
 from rostra.views.access.callers import current_caller
 from rostra.views.servers import Servers
-
-if TYPE_CHECKING:
-    from rostra.agent.compose.consensus import Consensus
-    from rostra.gateway.grpc_port.replica_servicer import ReplicaAgent
-    from rostra.xds.assignments import Assignments
+lazy from rostra.agent.compose.consensus import Consensus
+lazy from rostra.agent.layout.without_local import build_stand_in
+lazy from rostra.common.role_clients.consensus import ConsensusClient
+lazy from rostra.gateway.grpc_port.port import GrpcBackends, build_port
+lazy from rostra.gateway.grpc_port.replica_servicer import NO_AGENT, ReplicaAgent
+lazy from rostra.local.control_servicer import ControlServicer
+lazy from rostra.xds.access import XdsAccess
+lazy from rostra.xds.assignments import Assignments
+lazy from rostra.xds.names import Names
+lazy from rostra.xds.servicer import DiscoveryServicer
 
 
 def build(process: ProcessContext, colocated: Colocated) -> Gateway:
@@ -67,8 +72,6 @@ def build(process: ProcessContext, colocated: Colocated) -> Gateway:
     handlers.add(processes_pb2_grpc.add_NodeServiceServicer_to_server, node)
     if settings.ports.grpc <= 0:
         return Gateway(role=role, parts=(xds, role), handlers=handlers)
-    from rostra.gateway.grpc_port.port import GrpcBackends, build_port
-
     # A replica reports its readiness to load balancers.
     balancer = colocated.replica.readiness if colocated.replica else None
     backends = GrpcBackends(
@@ -169,26 +172,16 @@ def _reach_local(process: ProcessContext, colocated: Colocated, handlers: Handle
     # The stand-in serves AgentService while the node has no local role.
     agent = stand_in = None
     if colocated.replica:
-        from rostra.gateway.grpc_port.replica_servicer import NO_AGENT, ReplicaAgent
-        from rostra.local.control_servicer import ControlServicer
-
         agent = ReplicaAgent(process.identity, views.servers, colocated.replica.outbox, process.settings.agentless.client_address)
         describe = ControlServicer(control, process.identity.name, process.tokens, views.hub.callers).GetSelf
         handlers.add(agent_pb2_grpc.add_AgentServiceServicer_to_server, refusing_the_rest(agent_pb2, NO_AGENT, agent, GetSelf=describe))
     elif process.settings.roles.may_lack_local:
-        from rostra.agent.layout.without_local import build_stand_in
-
         stand_in = build_stand_in(process, control, views.hub.callers)
     return process.wiring.held("local", stand_in), agent
 
 
 def _build_xds(process: ProcessContext, views: Views, handlers: Handlers) -> Assignments:
     """Builds the control plane for gRPC clients, and adds its service to ``handlers``."""
-    from rostra.xds.access import XdsAccess
-    from rostra.xds.assignments import Assignments
-    from rostra.xds.names import Names
-    from rostra.xds.servicer import DiscoveryServicer
-
     hub, dns = views.hub, process.settings.dns
     access = XdsAccess(hub, hub.callers, process.dns_token)
     names = Names(process.identity.datacenter, (dns.domain, dns.alt_domain))
@@ -207,8 +200,6 @@ def _raft_source(process: ProcessContext, views: Views, consensus: Consensus | N
         return RaftInProcess(consensus.role.consensus)
     by_gossip = RaftByGossip(GossipClient(wiring.held("gossip")), process.identity.datacenter, views.hub, views.discovered)
     if process.identity.server and wiring.reaches("consensus"):
-        from rostra.common.role_clients.consensus import ConsensusClient
-
         direct, held = ConsensusClient(wiring.channel("consensus")), ConsensusClient(wiring.held("consensus"))
         return RaftByConsensus(direct, views.hub, held, by_gossip)
     return by_gossip

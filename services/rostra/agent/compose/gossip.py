@@ -35,6 +35,10 @@ from rostra.gossip.swim.timing import DEV, LAN, WAN, Timing
 from rostra.gossip.wire.keyring import decode_key
 from rostra.v1.gossip_pb2_grpc import add_GossipServiceServicer_to_server
 from rostra.version import VERSION
+lazy from rostra.agent.admission.keys import NodeKeys
+lazy from rostra.agent.listeners.authorizer import call_catalog
+lazy from rostra.common.backup.schedule import OUTDATED, TAG, BackupReport
+lazy from rostra.gossip.replicated_keys import ReplicatedKeys
 
 
 def build(process: ProcessContext, first_tags: Mapping[str, Mapping[str, str]]) -> Service[GossipRole]:
@@ -44,9 +48,6 @@ def build(process: ProcessContext, first_tags: Mapping[str, Mapping[str, str]]) 
     alone = identity.server and settings.server.voters_expected == 1 and not (join.start_join or join.retry_join)
     kept_keys = None
     if settings.admission.is_on:
-        from rostra.agent.listeners.authorizer import call_catalog
-        from rostra.gossip.replicated_keys import ReplicatedKeys
-
         kept_keys = ReplicatedKeys(partial(call_catalog, process))
     hint = process.own_hint("gossip")
     role = GossipRole(
@@ -87,8 +88,6 @@ def gossip_tags(settings: Settings, identity: Identity) -> dict[str, str]:
         tags["port"] = str(settings.ports.server)
         tags["wan_join_port"] = str(settings.ports.serf_wan)
         if settings.admission.issues:
-            from rostra.agent.admission.keys import NodeKeys
-
             tags[ADMISSION_TAG] = f"{settings.ports.admission}:{NodeKeys(settings).authority_name()}"
         if settings.etcd.is_on:
             tags[ENGINE_TAG] = ETCD
@@ -178,8 +177,6 @@ def _first_backup_tag(settings: Settings, identity: Identity) -> dict[str, str]:
     """
     if not (identity.server and settings.backups.to):
         return {}
-    from rostra.common.backup.schedule import OUTDATED, TAG, BackupReport
-
     return {TAG: BackupReport(round(settings.backups.interval_s), mark=OUTDATED).tag_value}
 
 

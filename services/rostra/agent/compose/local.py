@@ -9,7 +9,6 @@ Offers: AgentService and EventService.
 import os
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING
 
 from msgspec.structs import asdict
 
@@ -31,11 +30,21 @@ from rostra.v1.agent_pb2_grpc import add_AgentServiceServicer_to_server
 from rostra.v1.event_pb2_grpc import add_EventServiceServicer_to_server
 from rostra.views.access.limited_reader import LimitedReader
 from rostra.views.reader import Reader
-
-if TYPE_CHECKING:
-    from rostra.gateway.role import GatewayRole
-    from rostra.local.sources.feed import Source
-    from rostra.views.hub import Hub
+lazy from rostra.agent.first_start import wait_until_writable
+lazy from rostra.agent.watch_gateway import WatchGateway
+lazy from rostra.common.kubernetes.api import Api
+lazy from rostra.common.role_clients.console import ConsoleClient
+lazy from rostra.gateway.role import GatewayRole
+lazy from rostra.local.checks.dialing import Dialer
+lazy from rostra.local.checks.docker_engine import DockerEngine
+lazy from rostra.local.external.core import ExternalState
+lazy from rostra.local.external.driver import ExternalDriver, RunnerSettings
+lazy from rostra.local.sources.container_clashes import Clashes
+lazy from rostra.local.sources.container_endpoints import Rules
+lazy from rostra.local.sources.containers import Containers
+lazy from rostra.local.sources.feed import Source
+lazy from rostra.local.sources.pods import Pods
+lazy from rostra.views.hub import Hub
 
 
 def build(process: ProcessContext, members: GossipClient, views: Views, control: Control) -> Service[LocalRole]:
@@ -81,8 +90,6 @@ def build(process: ProcessContext, members: GossipClient, views: Views, control:
 
 
 async def _wait_until_writable(process: ProcessContext, hub: Hub) -> None:
-    from rostra.agent.first_start import wait_until_writable  # only servers need it
-
     await wait_until_writable(process, hub)
 
 
@@ -93,8 +100,6 @@ def build_watches(
     if gateway is not None:
         watches, helpers = Watches(process.settings.watches, gateway.role.connect), []
     else:
-        from rostra.agent.watch_gateway import WatchGateway
-
         private = WatchGateway(build_http, None if views.datacenters in views.parts else views.datacenters)
         watches, helpers = Watches(process.settings.watches, private.connect), [private]
     process.reloader.register(lambda new: new.watches, apply=watches.reload, always=True)
@@ -122,24 +127,11 @@ def _build_sources(process: ProcessContext, views: Views, reader: Reader) -> Ite
         return lambda: credentials.for_registration(token, is_defined=True).secrets[0]
 
     if (kubernetes := process.settings.kubernetes).enabled:
-        from rostra.common.kubernetes.api import Api
-        from rostra.local.sources.pods import Pods
-
         yield Pods(Api(kubernetes.kubeconfig), kubernetes.node or identity.name, kubernetes.token, process.rng)
     if (containers := process.settings.containers).enabled:
-        from rostra.local.checks.dialing import Dialer
-        from rostra.local.checks.docker_engine import DockerEngine
-        from rostra.local.sources.container_clashes import Clashes
-        from rostra.local.sources.container_endpoints import Rules
-        from rostra.local.sources.containers import Containers
-
         rules = Rules(identity.name, identity.address, containers.all, containers.network, containers.meta_variables)
         yield Containers(DockerEngine(os.environ, Dialer()), rules, containers.token, Clashes(reader, token_or_default(containers.token)))
     if (external := process.settings.external_checks).enabled:
-        from rostra.common.role_clients.console import ConsoleClient
-        from rostra.local.external.core import ExternalState
-        from rostra.local.external.driver import ExternalDriver, RunnerSettings
-
         discovery = process.settings.discovery
         state = ExternalState(discovery.check_update_interval_s, discovery.check_output_max_size)
         state.discard_output = discovery.discard_check_output

@@ -10,7 +10,6 @@ import os
 import socket
 from collections.abc import Mapping
 from functools import partial
-from typing import TYPE_CHECKING
 
 from rostra.agent.context import Component, ProcessContext, Service
 from rostra.agent.control import Control
@@ -32,12 +31,27 @@ from rostra.config.network import announced_host, host_for_agents
 from rostra.config.roles import CLIENT_ROLES
 from rostra.config.values import ALL_ROLES
 from rostra.v1.processes_pb2_grpc import add_ProcessServiceServicer_to_server
+lazy from rostra.agent.admission.from_log import OpenLog
+lazy from rostra.agent.admission.referral import Referral
+lazy from rostra.agent.admission.renewal import Renewal
+lazy from rostra.agent.admission.siblings import Siblings
+lazy from rostra.agent.compose.consensus import Consensus
+lazy from rostra.agent.compose.etcd import open_log
+lazy from rostra.agent.compose.gossip import awaits_cluster
+lazy from rostra.agent.compose.views import Views
+lazy from rostra.agent.first_start import BootstrapWait
+lazy from rostra.agent.layout.announced_port import AnnouncedPort
+lazy from rostra.agent.layout.log_disk import LogDisk
+lazy from rostra.agent.layout.missing_flags import MissingFlags
+lazy from rostra.agent.layout.no_runner import NoRunner
+lazy from rostra.agent.layout.node_record import NodeRecord, has_services
+lazy from rostra.agent.layout.role_links import RoleLink
+lazy from rostra.agent.layout.wrong_flags import WrongFlag, addressees
+lazy from rostra.agent.tls.contexts import server_context
+lazy from rostra.common.telemetry.statsd import Statsd, StatsdSettings
 
-if TYPE_CHECKING:
-    from rostra.agent.admission.from_log import OpenLog
-    from rostra.agent.admission.renewal import Renewal
-    from rostra.agent.compose.consensus import Consensus
-    from rostra.agent.compose.views import Views
+type RenewalService = Service[Renewal]
+"""An alias, because a field of a struct would import ``Renewal``."""
 
 
 def build(process: ProcessContext, members: GossipClient) -> NodeLink:
@@ -69,13 +83,11 @@ class NodeLink(Component, frozen=True, kw_only=True):
     node: Node
     first_tags: Mapping[str, Mapping[str, str]]
     """The gossip tags that announce the node's other processes, by pool."""
-    renewal: Service[Renewal] | None
+    renewal: RenewalService | None
     """Renews the certificate. It must start after gossip."""
 
 
 def _build_relay(process: ProcessContext, own: OwnProcess, members: GossipClient) -> Relay:
-    from rostra.agent.compose.gossip import awaits_cluster  # other processes do not load gossip
-
     settings, identity = process.settings, process.identity
     return Relay(
         own,
@@ -93,8 +105,6 @@ def _build_relay(process: ProcessContext, own: OwnProcess, members: GossipClient
 
 
 async def _has_services(process: ProcessContext, has_sign_of_local: bool) -> bool:
-    from rostra.agent.layout.node_record import has_services  # most nodes never need it
-
     return await has_services(process, needs_proof=not has_sign_of_local)
 
 
@@ -105,7 +115,6 @@ def _build_telemetry(process: ProcessContext) -> list[Role]:
         show_disk(directory)
     if not (telemetry.statsd_address or telemetry.dogstatsd_addr):
         return []
-    from rostra.common.telemetry.statsd import Statsd, StatsdSettings
 
     def select(settings: Settings) -> StatsdSettings:
         return StatsdSettings(
@@ -124,10 +133,7 @@ def _build_telemetry(process: ProcessContext) -> list[Role]:
     return [sender]
 
 
-def build_renewal(process: ProcessContext, members: GossipClient, node: Node) -> Service[Renewal]:
-    from rostra.agent.admission.renewal import Renewal
-    from rostra.agent.admission.siblings import Siblings
-
+def build_renewal(process: ProcessContext, members: GossipClient, node: Node) -> RenewalService:
     settings = process.settings
     renewal = Renewal(
         settings,
@@ -147,8 +153,6 @@ def external_log(settings: Settings) -> OpenLog | None:
     """Returns a function that opens the log on etcd, if this process needs it to admit its server."""
     if not (settings.admission.is_on and settings.server.enabled and settings.etcd.is_on and "gossip" in settings.roles.run):
         return None
-    from rostra.agent.compose.etcd import open_log
-
     return partial(open_log, settings)
 
 
@@ -164,40 +168,26 @@ def build_checks(
     parts: list[Role] = []
     measures: dict[str, Measure] = {}
     if knows_node and any(key.startswith("upstreams.") for key in given):
-        from rostra.agent.layout.wrong_flags import WrongFlag, addressees
-
         parts += [WrongFlag(wiring, identity, each) for each in addressees(settings, identity, given)]
     if settings.admission.node_key and not wiring.is_here("catalog") and (wiring.is_here("gossip") or consensus):
         parts.append(_build_referral(process, node))
     if consensus and settings.ports.server > 0 and not settings.dev:
-        from rostra.agent.layout.announced_port import AnnouncedPort
-
         parts += [port := AnnouncedPort(process, node, consensus.role.consensus), consensus.role.build_fitness(process.gossip())]
         measures["unreachable"] = port.lag
     for role, trouble in (("consensus", "consensus_link"), ("catalog", "catalog_link")):
         is_on_network = not wiring.is_here(role) and any(not each.startswith(UNIX) for each in wiring.addresses(role))
         if is_on_network and identity.server and (consensus or wiring.is_here("gossip")):
-            from rostra.agent.layout.role_links import RoleLink
-
             parts.append(link := RoleLink(role, wiring, node, engine))
             if not consensus:  # its process reports "unreachable" instead
                 measures[trouble] = link.lag
     if settings.admission.is_on and wiring.is_here("gossip") and not wiring.is_here("local"):
-        from rostra.agent.layout.node_record import NodeRecord
-
         parts.append(record := NodeRecord(process, control))
         measures["unsynced"] = record.lag
     if consensus and not (settings.dev or settings.etcd.is_on or wiring.is_here("local")) and process.path is not None:
-        from rostra.agent.layout.log_disk import LogDisk
-
         parts.append(LogDisk(node.own, process.path))
     if wiring.reaches("gossip") and not all(map(wiring.is_here, ALL_ROLES if identity.server else CLIENT_ROLES)):
-        from rostra.agent.layout.missing_flags import MissingFlags
-
         parts.append(MissingFlags(process, node, engine, views.hub if views else None))
     if settings.external_checks.enabled and not wiring.is_here("local"):
-        from rostra.agent.layout.no_runner import NoRunner
-
         parts.append(NoRunner(node.listed, is_replica=process.is_nodeless))
     return Component(parts=tuple(parts), measures=measures)
 
@@ -207,17 +197,12 @@ def build_vitals(process: ProcessContext, measures: Mapping[str, Measure]) -> li
     settings = process.settings
     if not process.identity.server or settings.dev or settings.etcd.is_on or settings.server.voters_expected == 1:
         return [Vitals(measures)]
-    from rostra.agent.first_start import BootstrapWait
-
     wait = BootstrapWait(process)
     return [wait, Vitals(wait.with_grace_period(measures))]
 
 
 def _build_referral(process: ProcessContext, node: Node) -> Role:
     """Builds the listener that redirects admission requests to the host of this server's catalog."""
-    from rostra.agent.admission.referral import Referral
-    from rostra.agent.tls.contexts import server_context
-
     settings, own = process.settings, process.wiring.certificates.internal_rpc
     assert own is not None, "a secure server has a certificate"
     bind = host_for_agents(settings.addresses.bind, settings, process.identity)

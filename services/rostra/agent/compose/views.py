@@ -7,7 +7,7 @@ change counter that another process publishes in shared memory.
 
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rostra.agent.context import Component, ProcessContext, Service
 from rostra.agent.upstream.datacenters import DatacenterViews
@@ -28,9 +28,8 @@ from rostra.views.hub import Hub
 from rostra.views.limits import HubLimits
 from rostra.views.link_hub import LinkHub
 from rostra.views.servers import Servers
-
-if TYPE_CHECKING:
-    from rostra.catalog.role import CatalogRole
+lazy from rostra.agent.replica.servers import ServersOfReplica
+lazy from rostra.catalog.role import CatalogRole
 
 _DOWN_POLICIES: Final = {
     "deny": DownPolicy.DENY,
@@ -108,8 +107,6 @@ class Views(Component, frozen=True, kw_only=True):
 def _discover_servers(process: ProcessContext, members: GossipClient, is_served: Callable[[], bool]) -> ServersByGossip:
     settings, connector = process.settings, process.wiring.connector
     if settings.roles.is_replica:
-        from rostra.agent.replica.servers import ServersOfReplica
-
         return ServersOfReplica(members, process.identity, connector, settings.roles.servers, settings.ports.server, is_served)
     return ServersByGossip(members, process.identity, connector, tuple(dict.fromkeys(settings.join.start_join + settings.join.retry_join)))
 

@@ -11,7 +11,6 @@ import contextlib
 import logging
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import msgspec
 from msgspec.structs import replace
@@ -31,11 +30,9 @@ from rostra.common.part import Part
 from rostra.common.telemetry import troubles
 from rostra.config import Loaded
 from rostra.errors import RostraError
-
-if TYPE_CHECKING:
-    from rostra.agent.control import Control
-    from rostra.agent.upstream.members import ServersByGossip
-    from rostra.consensus.service.engine import Engine
+lazy from rostra.agent.control import Control
+lazy from rostra.agent.upstream.members import ServersByGossip
+lazy from rostra.consensus.service.engine import Engine
 
 log = logging.getLogger("rostra.agent")
 

@@ -42,6 +42,7 @@ from rostra.errors import Conflict, PermissionDenied, RostraError, Unavailable, 
 from rostra.v1.processes_pb2 import GetListRequest, GetListResponse, NodeProcess
 from rostra.v1.processes_pb2_grpc import ProcessServiceStub
 from rostra.version import VERSION, version_order
+lazy from rostra.agent.admission.catch_up import CatchUp
 
 log = logging.getLogger("rostra.agent")
 
@@ -112,8 +113,6 @@ class IdentitySearch:
         catch_up = None
         # A process with its own directory may have missed a rotation of the cluster secrets, and must fetch them before gossip trusts it.
         if self._settings.admission.is_apart:
-            from rostra.agent.admission.catch_up import CatchUp
-
             catch_up = CatchUp(self._settings, self._wiring.certificates, self.gossip)
         while True:
             try:

@@ -5,7 +5,7 @@ import logging
 import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rostra.agent.context import ProcessContext
 from rostra.agent.housekeeping import next_round
@@ -23,10 +23,8 @@ from rostra.config import Loaded
 from rostra.config.roles import NEEDS, WANTS
 from rostra.errors import RostraError
 from rostra.v1.processes_pb2 import NodeProcess
-
-if TYPE_CHECKING:
-    from rostra.consensus.service.engine import Engine
-    from rostra.views.hub import Hub
+lazy from rostra.consensus.service.engine import Engine
+lazy from rostra.views.hub import Hub
 
 log = logging.getLogger("rostra.agent")
 

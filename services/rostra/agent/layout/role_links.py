@@ -4,7 +4,7 @@ The streams between roles are opened from one side only, so they do not prove th
 """
 
 import asyncio
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rostra.agent.node.node import Node
 from rostra.agent.wiring import Wiring
@@ -18,9 +18,8 @@ from rostra.common.rpc.health import is_only_busy
 from rostra.errors import RostraError
 from rostra.v1.catalog_stream_pb2 import GetBarrierRequest
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
-
-if TYPE_CHECKING:
-    from rostra.consensus.service.engine import Engine
+lazy from rostra.consensus.service.engine import Engine
+lazy from rostra.consensus.service.stalls import CATALOG_LINK
 
 CHECK_INTERVAL_S: Final = 1.0
 RESPONSE_TIMEOUT_S: Final = 2.0
@@ -70,6 +69,4 @@ class RoleLink(Part):
         Consensus forwards other nodes' requests to the catalog, so the server is unfit to serve while this connection is down.
         """
         if (engine := self._engine) is not None:
-            from rostra.consensus.service.stalls import CATALOG_LINK
-
             engine.state_machines.link_faults[self.name] = {} if self._lag is None else {CATALOG_LINK: None}

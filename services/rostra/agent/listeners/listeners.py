@@ -13,7 +13,7 @@ meant for another one are refused.
 import logging
 from collections.abc import Callable, Iterator
 from functools import cache, partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rostra.agent.context import ProcessContext, Service
 from rostra.agent.control import Control
@@ -37,15 +37,22 @@ from rostra.config.addresses.machine import is_local, is_unspecified
 from rostra.config.network import host_for_agents
 from rostra.config.roles import CLIENT_ROLES
 from rostra.config.values import ALL_ROLES
-
-if TYPE_CHECKING:
-    from rostra.agent.listeners.authorizer import ListenerAuthorizer
-    from rostra.agent.tls.peer_names import PeerNames
-    from rostra.catalog.role import CatalogRole
-    from rostra.consensus.etcd.role import EtcdRole
-    from rostra.consensus.raft.role import ConsensusRole
-    from rostra.consensus.service.engine import Engine
-    from rostra.views.hub import Hub
+lazy from rostra.agent.listeners.authorizer import ListenerAuthorizer, call_catalog
+lazy from rostra.agent.listeners.dev_port import dev_port_methods
+lazy from rostra.agent.listeners.link_calls import accepting_marks, forwarding_marks
+lazy from rostra.agent.listeners.member_check import MemberCheck
+lazy from rostra.agent.listeners.operators_servicer import OperatorsByCatalog
+lazy from rostra.agent.node.metrics_port import MetricsPort
+lazy from rostra.agent.node.server_roles import ServerRoles
+lazy from rostra.agent.tls.peer_names import PeerNames
+lazy from rostra.catalog.role import CatalogRole
+lazy from rostra.common.listener.forward import forward
+lazy from rostra.consensus.etcd.role import EtcdRole
+lazy from rostra.consensus.raft.role import ConsensusRole
+lazy from rostra.consensus.service.engine import Engine
+lazy from rostra.v1 import consensus_pb2_grpc, processes_pb2_grpc
+lazy from rostra.views.access.senders import CachedSenders, ResolvedSenders
+lazy from rostra.views.hub import Hub
 
 log = logging.getLogger("rostra.agent")
 
@@ -83,8 +90,6 @@ def build_listeners(
             ROLE_API, sockets, _for_agents(process, process.wiring.handlers), readiness, recipient=recipient, link_handlers=marked
         )
     if address := settings.telemetry.metrics_addr:
-        from rostra.agent.node.metrics_port import MetricsPort
-
         runs_all_roles = roles.is_replica or all(map(process.wiring.is_here, ALL_ROLES if process.identity.server else CLIENT_ROLES))
         engine = consensus.role.consensus if consensus else None
         disconnection = partial(_disconnection, control, hub, engine)
@@ -102,10 +107,6 @@ def _tcp_listeners(
     recipient: Recipient,
 ) -> Iterator[ProcessListener]:
     """Yields the helpers that authorize TCP callers, and then the listeners: the server port, ``-grpc-addr`` and the port of ``-dev``."""
-    from rostra.agent.listeners.authorizer import ListenerAuthorizer, call_catalog
-    from rostra.agent.tls.peer_names import PeerNames
-    from rostra.views.access.senders import CachedSenders, ResolvedSenders
-
     settings, roles, identity = process.settings, process.settings.roles, process.identity
     expected = CertificateNames.of(identity.datacenter, settings.dns.domain)
     names, own, members = PeerNames(process.wiring.certificates, expected), process.wiring.certificates.internal_rpc, None
@@ -116,8 +117,6 @@ def _tcp_listeners(
         PortLimits, handshake_timeout_s=settings.limits.rpc_handshake_timeout_s, senders=senders if has_unauthenticated_callers else None
     )
     if settings.admission.is_on and own is not None:
-        from rostra.agent.listeners.member_check import MemberCheck
-
         yield (members := MemberCheck(own, expected.server, partial(call_catalog, process)))
     if consensus and settings.ports.server > 0:
         address = host_port(host_for_agents(settings.addresses.bind, settings, identity), settings.ports.server)
@@ -136,8 +135,6 @@ def _tcp_listeners(
         )
     role_ports = {roles.grpc_addr: _role_listener_on_tcp(process, names, authorizer)} if roles.grpc_addr else {}
     if has_dev_port := bool(roles.dev_addr) and process.directory is not None:
-        from rostra.agent.listeners.dev_port import dev_port_methods
-
         role_ports[roles.dev_addr] = dev_port_methods(process, authorizer)
     guard = partial(members.guard, listener=ListenerKind.ROLE_PORT) if members else None
     for address, handlers in role_ports.items():
@@ -170,20 +167,12 @@ def _server_port(
     process: ProcessContext, control: Control, consensus: ConsensusRole | EtcdRole, names: PeerNames, authorizer: ListenerAuthorizer
 ) -> Handlers:
     """Returns the methods of port 8300. Calls for a catalog in another process are forwarded, so every server offers one."""
-    from rostra.agent.listeners.operators_servicer import OperatorsByCatalog
-    from rostra.agent.node.server_roles import ServerRoles
-    from rostra.v1 import consensus_pb2_grpc, processes_pb2_grpc
-
     settings, wiring = process.settings, process.wiring
     handlers, for_tokens = Handlers(), Handlers()
     if not wiring.is_here("catalog") and wiring.addresses("catalog"):
-        from rostra.common.listener.forward import forward
-
         limit_s = call_limit_s(process.settings.server.rpc_hold_timeout_s)
         handlers.merge(forward(SERVICES_BY_ROLE["catalog"], wiring.channel("catalog"), limit_s))
     if not wiring.is_here("gossip"):  # replicas read the members here
-        from rostra.common.listener.forward import forward
-
         handlers.merge(forward(SERVICES_BY_ROLE["gossip"], wiring.channel("gossip")))
     handlers.merge(wiring.handlers)
     handlers.add(processes_pb2_grpc.add_RoleServiceServicer_to_server, ServerRoles(process.identity, control.node.listed))
@@ -235,8 +224,6 @@ def _role_listener_on_tcp(process: ProcessContext, names: PeerNames, authorizer:
 
 def _for_links(process: ProcessContext, link_methods: LinkMethods) -> Handlers:
     """Returns the methods that the server port serves to linked clusters."""
-    from rostra.agent.listeners.link_calls import forwarding_marks
-
     if link_methods is not None:
         methods = link_methods()
     else:
@@ -255,8 +242,6 @@ def _for_marks(
         return None
 
     def build() -> Handlers:
-        from rostra.agent.listeners.link_calls import accepting_marks
-
         return guard(accepting_marks(with_rates(link_methods(), process.rates, for_clients=False), may_mark))
 
     return cache(build)

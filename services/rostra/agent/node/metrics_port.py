@@ -15,7 +15,7 @@ import logging
 import socket
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rostra.agent.node.node import Node
 from rostra.agent.node.own import lacks_vote
@@ -33,9 +33,7 @@ from rostra.common.telemetry.metrics import TEXT_FORMAT
 from rostra.connecting.streams import write_if_open
 from rostra.errors import AddressTaken, RostraError
 from rostra.v1.processes_pb2 import NodeProcess
-
-if TYPE_CHECKING:
-    from rostra.consensus.service.engine import Engine
+lazy from rostra.consensus.service.engine import Engine
 
 log = logging.getLogger("rostra.agent")
 

@@ -10,7 +10,7 @@ import contextlib
 import logging
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from grpc import aio
 from msgspec import Struct, field
@@ -31,9 +31,7 @@ from rostra.errors import RostraError
 from rostra.v1 import processes_pb2, processes_pb2_grpc
 from rostra.v1.agent_pb2 import SetTokenRequest, StreamLogsRequest, StreamLogsResponse
 from rostra.v1.processes_pb2 import OrderOutcome, ProcessOrder, RelayRequest
-
-if TYPE_CHECKING:
-    from rostra.common.access.caller import Caller
+lazy from rostra.common.access.caller import Caller
 
 log = logging.getLogger("rostra.agent")
 

@@ -8,7 +8,7 @@ import os
 import socket
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rostra.agent.node.metrics import own_metrics
 from rostra.agent.node.roster import MAX_DESCRIPTION_BYTES, listed_roles
@@ -27,10 +27,8 @@ from rostra.errors import BadRequest, RostraError, Unsupported
 from rostra.v1.agent_pb2 import ReloadResponse, StatGroup, StreamLogsRequest, StreamLogsResponse
 from rostra.v1.processes_pb2 import DnsOutcome, NodeProcess, OrderOutcome, ProcessDisk, ProcessOrder
 from rostra.version import VERSION
-
-if TYPE_CHECKING:
-    from rostra.agent.tokens import AgentTokens
-    from rostra.consensus.service.engine import Engine
+lazy from rostra.agent.tokens import AgentTokens
+lazy from rostra.consensus.service.engine import Engine
 
 STOP_DELAY_S: Final = 0.1
 """The delay before the process stops, so that the response to the stop request can still be sent."""

@@ -7,7 +7,7 @@ import asyncio
 import logging
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from grpc import aio
 
@@ -16,9 +16,7 @@ from rostra.common.role_clients.calls import response_of
 from rostra.errors import Conflict, PermissionDenied, RostraError, Unsupported
 from rostra.v1.processes_pb2 import NodeProcess, ReportRequest
 from rostra.v1.processes_pb2_grpc import ProcessServiceStub
-
-if TYPE_CHECKING:
-    from rostra.agent.context import ProcessContext
+lazy from rostra.agent.context import ProcessContext
 
 log = logging.getLogger("rostra.agent")
 

@@ -2,13 +2,10 @@
 
 import asyncio
 from collections.abc import Awaitable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rostra.errors import RostraError
-
-if TYPE_CHECKING:
-    from rostra.agent.node.metrics_port import StartupProbes
-
+lazy from rostra.agent.node.metrics_port import StartupProbes
 
 OPEN_AFTER_S: Final = 1.0
 """The delay before the port opens. A normal start is quicker, so a startup probe still covers the loading of the data."""
@@ -45,8 +42,6 @@ class WaitingPort:
     async def _open(self, what: str) -> None:
         while self._address and self._probes is None:
             await asyncio.sleep(OPEN_AFTER_S)
-            from rostra.agent.node.metrics_port import StartupProbes
-
             self._probes = StartupProbes(self._address)
             try:
                 await self._probes.start()

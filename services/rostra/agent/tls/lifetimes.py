@@ -3,10 +3,11 @@
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-if TYPE_CHECKING:
-    from cryptography.x509 import Certificate
+lazy from cryptography.exceptions import UnsupportedAlgorithm
+lazy from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+lazy from cryptography.x509 import Certificate
 
 WARN_BEFORE: Final = timedelta(days=30)
 BACKDATED: Final = timedelta(minutes=5)
@@ -75,9 +76,6 @@ def expiring_soon(lifetimes: Iterable[Lifetime], now: datetime) -> list[tuple[Li
 
 def _identity(authority: Certificate) -> tuple[bytes, bytes]:
     """Returns the CA's name and public key, which stay the same when it is renewed."""
-    from cryptography.exceptions import UnsupportedAlgorithm
-    from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-
     try:
         key = authority.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
     except UnsupportedAlgorithm, ValueError:

@@ -11,16 +11,19 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+lazy from cryptography.exceptions import UnsupportedAlgorithm
+lazy from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
+lazy from cryptography.x509 import Certificate, ExtendedKeyUsage, ExtensionNotFound, load_pem_x509_certificate, load_pem_x509_certificates
+lazy from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from rostra.agent.tls.lifetimes import Lifetime, authority_lifetimes
 from rostra.common.text.text_files import as_utf8
 from rostra.config.settings import Etcd, TlsSettings
 from rostra.errors import ConfigError
-
-if TYPE_CHECKING:
-    from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
-    from cryptography.x509 import Certificate
+lazy from rostra.agent.tls.authority import has_issued
+lazy from rostra.common.private_keys import EncryptedKey, load_private_key
 
 SIZE_MAX: Final = 1 << 20
 INTERNAL_RPC_SECTION: Final = "tls.internal_rpc"
@@ -76,8 +79,6 @@ class _Reader:
         """The permissions of the last file read."""
 
     def read(self) -> Material | None:
-        from cryptography.x509 import load_pem_x509_certificates
-
         settings, section = self._settings, self._section
         files = [(key, path, self._read(key, path)) for key, path in self._authority_files()]
         authorities = [
@@ -138,8 +139,6 @@ class _Reader:
         return None
 
     def _parse_key(self, data: bytes) -> PrivateKeyTypes | None:
-        from rostra.common.private_keys import EncryptedKey, load_private_key
-
         try:
             return load_private_key(data)
         except EncryptedKey:
@@ -165,8 +164,6 @@ def _certificates(data: bytes) -> list[Certificate]:
     Public bundles contain old ones with serial number 0, which ``cryptography`` warns about and plans to reject. Such certificates are then
     skipped here; the TLS libraries still trust them.
     """
-    from cryptography.x509 import load_pem_x509_certificate
-
     found = []
     with warnings.catch_warnings(action="ignore"):
         for block in _CERTIFICATE.findall(data):
@@ -182,9 +179,6 @@ def _certificates(data: bytes) -> list[Certificate]:
 
 def _is_for_clients(certificate: Certificate) -> bool:
     """Whether the certificate permits client authentication. One without extended usages permits all (RFC 5280, section 4.2.1.12)."""
-    from cryptography.x509 import ExtendedKeyUsage, ExtensionNotFound
-    from cryptography.x509.oid import ExtendedKeyUsageOID
-
     try:
         return ExtendedKeyUsageOID.CLIENT_AUTH in certificate.extensions.get_extension_for_class(ExtendedKeyUsage).value
     except ExtensionNotFound, ValueError:
@@ -193,10 +187,6 @@ def _is_for_clients(certificate: Certificate) -> bool:
 
 def _issuer_problem(chain: Sequence[Certificate], authorities: Sequence[Certificate]) -> str:
     """Returns why the chain is untrusted, or an empty string if one of its certificates is a trusted CA or was issued directly by one."""
-    from cryptography.exceptions import UnsupportedAlgorithm
-
-    from rostra.agent.tls.authority import has_issued
-
     try:
         if any(each == authority or has_issued(authority, each) for each in chain for authority in authorities):
             return ""

@@ -5,6 +5,9 @@ from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Final
 
+lazy from cryptography import x509
+lazy from cryptography.exceptions import UnsupportedAlgorithm
+
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.connector import CertificateNames
 from rostra.common.listener.who_may_call import Peer
@@ -67,9 +70,6 @@ def has_name(properties: Properties, name: str) -> bool:
 
 @lru_cache(maxsize=32)
 def _have_same_key(pem: bytes, other: bytes) -> bool:
-    from cryptography import x509  # an agent without TLS does not import it
-    from cryptography.exceptions import UnsupportedAlgorithm
-
     try:
         return x509.load_pem_x509_certificate(pem).public_key() == x509.load_pem_x509_certificate(other).public_key()
     except ValueError, UnsupportedAlgorithm, x509.InvalidVersion:

@@ -7,7 +7,7 @@ connection to another secure cluster, the *provider*.
 import asyncio
 import contextlib
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.links import LinkState
@@ -18,9 +18,7 @@ from rostra.errors import NoPath, PermissionDenied, RostraError
 from rostra.views.access.limited_reader import LimitedReader
 from rostra.views.hub import Hub
 from rostra.views.streams.activity import IS_BACKGROUND
-
-if TYPE_CHECKING:
-    from rostra.views.link_hub import LinkHub
+lazy from rostra.views.link_hub import LinkHub
 
 _REFUSED: Final = "was refused by its provider"
 POLL_INTERVAL_S: Final = 2.0

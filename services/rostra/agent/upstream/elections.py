@@ -18,6 +18,7 @@ from rostra.common.programs.look_ups import LookUp
 from rostra.common.role_clients.calls import response_of
 from rostra.errors import RostraError
 from rostra.v1 import consensus_pb2, raft_pb2
+lazy from rostra.gossip.joining import resolve
 
 RESPONSE_TIMEOUT_S: Final = 1.0
 """The timeout for each of the two rounds of calls. Both must fit into the time limit of the status check for servers."""
@@ -78,8 +79,6 @@ class Elections:
 
         Omits discovery lookups, which may contain secrets, and names that do not resolve in time.
         """
-        from rostra.gossip.joining import resolve  # a separate gateway does not load gossip otherwise
-
         settings, known = self._process.settings, {(each.address, each.port) for each in alive}
         entries = [each for each in dict.fromkeys((*settings.join.start_join, *settings.join.retry_join)) if not isinstance(each, LookUp)]
 

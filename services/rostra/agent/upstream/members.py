@@ -10,7 +10,7 @@ import random
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
@@ -30,10 +30,8 @@ from rostra.common.rpc.channels import Connector
 from rostra.errors import NotServed, RostraError
 from rostra.views.failover.upstreams import Upstream
 from rostra.views.hub import Hub
-
-if TYPE_CHECKING:  # a client agent does not import consensus
-    from rostra.common.role_clients.consensus import ConsensusClient
-    from rostra.consensus.service.engine import Engine
+lazy from rostra.common.role_clients.consensus import ConsensusClient
+lazy from rostra.consensus.service.engine import Engine
 
 SWITCHES_PER_S: Final = 200
 """How many new agents one server can accept per second. An agent's connection and first views cost it about 5 ms."""

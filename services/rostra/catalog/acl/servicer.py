@@ -83,6 +83,7 @@ from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.pages import RAISED_BYTES, NamedPage
 from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied, Unsupported
 from rostra.v1 import acl_pb2, acl_pb2_grpc, common_pb2
+lazy from rostra.catalog.acl.logins.service import Logins
 
 log = logging.getLogger("rostra.catalog")
 
@@ -112,8 +113,6 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         self._node_name = parts.identity.name
         self._access_leader = access_leader
         self._clock_ns = clock_ns
-        from rostra.catalog.acl.logins.service import Logins  # its libraries take 9 MB, which only servers with access control need
-
         self._logins = Logins(
             parts.driver, parts.identity.datacenter, lambda: clock_ns() / 1e9, requires_https=settings.require_https_for_jwks
         )

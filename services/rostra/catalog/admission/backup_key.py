@@ -13,6 +13,7 @@ from rostra.common.model.members import Member
 from rostra.common.model.processes import down_roles
 from rostra.common.role_clients.secrets import SavingServer
 from rostra.errors import BadRequest, Conflict
+lazy from rostra.common.backup.seal import public_key
 
 
 def saving_servers(live_servers: Iterable[Member], mark: str) -> list[SavingServer]:
@@ -38,8 +39,6 @@ def saving_servers(live_servers: Iterable[Member], mark: str) -> list[SavingServ
 
 def with_backup_key(secrets: ClusterSecrets, key: str, servers: Sequence[SavingServer]) -> ClusterSecrets:
     """Returns the secrets with a new backup key. Raises ``Conflict`` if a server's own setting would keep another key in use."""
-    from rostra.common.backup.seal import public_key  # imported only when the key changes
-
     try:
         public_key(key)
     except ValueError as error:

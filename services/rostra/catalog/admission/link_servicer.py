@@ -6,7 +6,7 @@ and removes (outbound links).
 
 import contextlib
 from collections.abc import AsyncGenerator
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from msgspec.structs import asdict
 
@@ -26,10 +26,8 @@ from rostra.common.role_clients.links import OUTBOUND
 from rostra.errors import BadRequest, Conflict
 from rostra.v1 import common_pb2, link_pb2
 from rostra.v1.link_pb2_grpc import LinkServiceServicer, LinkServiceStub
-
-if TYPE_CHECKING:
-    from rostra.catalog.admission.link_provider import LinkProvider
-    from rostra.catalog.links.reader import LinkReader
+lazy from rostra.catalog.admission.link_provider import LinkProvider
+lazy from rostra.catalog.links.reader import LinkReader
 
 NOT_SECURE: Final = "links require a secure cluster (rostra init): connect other clusters with WAN federation (-retry-join-wan)"
 MAX_NAME: Final = 63

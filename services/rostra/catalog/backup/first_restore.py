@@ -22,6 +22,7 @@ from rostra.common.files.durable import changing_directory
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.errors import BadRequest, RostraError
+lazy from rostra.catalog.backup.restore_upload import admission_context, restore
 
 log = logging.getLogger("rostra.catalog")
 
@@ -65,8 +66,6 @@ class FirstRestore:
         log.info("initial restore complete")
 
     async def _restore(self) -> None:
-        from rostra.catalog.backup.restore_upload import admission_context, restore  # imported late: only a restore needs it
-
         parts, driver = self._parts, self._parts.driver
         await parts.reads.wait_until_fresh(Consistency.DEFAULT)
         # The token in admin.env must be created first, because restoring the file disables the ACL bootstrap.

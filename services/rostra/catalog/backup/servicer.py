@@ -27,6 +27,9 @@ from rostra.common.model.proto import consistency_from_proto
 from rostra.errors import BadRequest, Busy
 from rostra.v1 import snapshot_pb2, snapshot_pb2_grpc
 from rostra.v1.snapshot_pb2_grpc import SnapshotServiceStub
+lazy from rostra.catalog.backup.backup import Backup
+lazy from rostra.catalog.backup.restore_upload import admission_context, restore
+lazy from rostra.common.backup.seal import seal
 
 CHUNK_BYTES: Final = 128 * 1024
 
@@ -53,9 +56,6 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
         consistency = consistency_from_proto(request.consistency)
         await self._reads.wait(consistency, timeout_s(request.header))
         (await self._reads.caller(request.header, consistency)).require(Resource.ACL, Level.WRITE)  # a backup has all secrets
-        from rostra.catalog.backup.backup import Backup  # imported late: only a backup needs it
-        from rostra.common.backup.seal import seal
-
         recipient, cluster_secrets = self._sealing(may_seal=request.may_seal)
         backup = Backup(
             self._state,
@@ -97,8 +97,6 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
             caller.require(Resource.ACL, Level.WRITE)
             self._require_no_restore()
             yield snapshot_pb2.RestoreSnapshotResponse(accepted=snapshot_pb2.RestoreAccepted(knows_revived=True))
-            from rostra.catalog.backup.restore_upload import admission_context, restore  # imported late: only a restore needs it
-
             self._require_no_restore()
             admission = admission_context(self._parts, caller.accessor_id, revives_tokens=first.revives_tokens)
             propose = partial(self._propose, author=client_author(caller.accessor_id))

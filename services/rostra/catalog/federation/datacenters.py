@@ -15,6 +15,7 @@ import random
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, Protocol
+lazy import statistics
 
 from grpc import aio
 
@@ -374,8 +375,6 @@ def by_distance(own: str, node: str, members: Sequence[Member], coordinates: Map
 
 
 def _median(trips: Sequence[float]) -> float:
-    import statistics  # imported late: only a cluster with several datacenters needs it
-
     return statistics.median(trips)
 
 

@@ -8,6 +8,7 @@ from rostra.cli.files import text_of
 from rostra.cli.flags import Namespace, Parser
 from rostra.cli.http_api import Api
 from rostra.errors import BadRequest
+lazy from rostra.common.text.document import Node, SyntaxProblem, Table, read_hcl
 
 type Links = dict[str, list[Object]]
 """The links that the flags specify, by the name of the API field. Fields without links are absent."""
@@ -95,7 +96,6 @@ def variable(text: str) -> tuple[str, str]:
 
 def templates_in(path: str) -> list[Object]:
     """Returns the templated policies in an HCL or JSON file, which has a block ``TemplatedPolicy "NAME" { VARIABLES }`` for each."""
-    from rostra.common.text.document import Node, SyntaxProblem, Table, read_hcl
 
     def blocks(node: Node) -> Iterator[Table]:
         for each in node.value if isinstance(node.value, list) else [node]:

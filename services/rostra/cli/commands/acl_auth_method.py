@@ -9,6 +9,7 @@ from rostra.cli.acl.objects import AUTH_METHODS, Object, objects
 from rostra.cli.files import json_of, text_of
 from rostra.cli.flags import Namespace, Parser
 from rostra.errors import BadRequest
+lazy from rostra.common.text.durations import format_duration
 
 run_read = partial(common_commands.read, AUTH_METHODS)
 run_delete = partial(common_commands.delete, AUTH_METHODS)
@@ -85,8 +86,6 @@ def _fields(options: Namespace) -> Object:
     texts["TokenNameFormat"] = options.token_name_format
     given: Object = {field: text for field, text in texts.items() if text}
     if options.max_token_ttl:
-        from rostra.common.text.durations import format_duration
-
         given["MaxTokenTTL"] = format_duration(options.max_token_ttl)
     if options.config:
         given["Config"] = _config(options.config)

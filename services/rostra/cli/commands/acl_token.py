@@ -11,6 +11,7 @@ from rostra.cli.flags import Namespace
 from rostra.cli.http_api import Api
 from rostra.cli.output import print_error
 from rostra.errors import Unsupported
+lazy from rostra.common.text.durations import format_duration
 
 run_delete = partial(common_commands.delete, TOKENS)
 run_list = partial(common_commands.list_all, TOKENS)
@@ -56,8 +57,6 @@ def run_create(arguments: Sequence[str]) -> int:
         **required_links(options, api, "token", has_roles=True),
     }
     if options.expires_ttl:
-        from rostra.common.text.durations import format_duration
-
         token["ExpirationTTL"] = format_duration(options.expires_ttl)
     return show(options, TOKENS, AccessObjects(api, TOKENS).create(token))
 

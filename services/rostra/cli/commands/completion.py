@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from rostra.cli.flags import Parser, did_you_mean
 from rostra.cli.output import print_text
 from rostra.errors import BadRequest
+lazy from rostra.cli.command_metadata import commands
 
 SHELLS = ("bash", "zsh", "fish")
 
@@ -29,7 +30,5 @@ def run(arguments: Sequence[str]) -> None:
     (shell,) = options.arguments
     if shell not in SHELLS:
         raise BadRequest(f'Unsupported shell "{shell}"{did_you_mean(shell, SHELLS)}; supported shells: {", ".join(SHELLS)}')
-    from rostra.cli.command_metadata import commands
-
     script: str = importlib.import_module(f"rostra.cli.completions.{shell}").script(list(commands()))
     print_text(script)

@@ -11,6 +11,7 @@ import sys
 import time
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
+lazy import difflib
 
 from rostra.cli import exits
 from rostra.cli.commands.maint import NODE_CHECK, SERVICE_CHECK
@@ -182,8 +183,6 @@ def _fetch_explained_pages(api: Api, query: Mapping[str, str]) -> Sequence[Mappi
 
 def _unknown_service_message(api: Api, service: str, datacenter: str) -> str:
     """Returns the message that there is no such service, with suggestions of similar names."""
-    import difflib  # imported lazily, to keep startup fast
-
     known = {
         name.lower(): name for name in api.get("/v1/catalog/services", "listing services", dict, {"dc": datacenter} if datacenter else {})
     }

@@ -19,6 +19,11 @@ from rostra.common.files.durable import make_directory, sync_directory
 from rostra.common.model.addresses import host_port
 from rostra.common.system import sync_file
 from rostra.errors import BadRequest, Conflict, Unavailable
+lazy from rostra.agent.admission.startup import new_cluster_secrets
+lazy from rostra.agent.tls.connector import CertificateNames
+lazy from rostra.common.backup.seal import new_key
+lazy from rostra.config import load
+lazy from rostra.gossip.joining import split
 
 ADMISSION_PORT: Final = 8303
 NAME_MAX: Final = 64
@@ -55,9 +60,6 @@ def run(arguments: Sequence[str]) -> None:
     directory = options.arguments[0]
     servers = server_addresses(options.servers)
     datacenter, domain = _validated_names(options.datacenter, options.domain)
-    from rostra.agent.admission.startup import new_cluster_secrets
-    from rostra.common.backup.seal import new_key
-
     # The key pair for backups: ``identity`` decrypts them, and the servers encrypt ("seal") them with the public key ``seal_to``.
     identity, seal_to = ("", "") if options.no_seal else new_key()
     # the secrets of the management token, and of the invitations for servers and for clients
@@ -80,8 +82,6 @@ def server_addresses(values: Sequence[str]) -> tuple[str, ...]:
 
 
 def _address(text: str) -> str:
-    from rostra.gossip.joining import split
-
     with contextlib.suppress(BadRequest):
         host, port = split(text, ADMISSION_PORT)
         if re.fullmatch(r"[\w.-]{1,253}|[0-9A-Fa-f.]*:[0-9A-Fa-f.]*:[0-9A-Fa-f:.]*", host, re.ASCII):
@@ -91,9 +91,6 @@ def _address(text: str) -> str:
 
 def _validated_names(datacenter: str, domain: str) -> tuple[str, str]:
     """Returns the datacenter and the domain, validated and normalized as an agent would do it."""
-    from rostra.agent.tls.connector import CertificateNames
-    from rostra.config import load
-
     settings = load(["-dev", f"-datacenter={datacenter}", f"-domain={domain}"], {}).settings
     datacenter, domain = settings.identity.datacenter, settings.dns.domain
     if len(name := CertificateNames.of(datacenter, domain).server) > NAME_MAX:

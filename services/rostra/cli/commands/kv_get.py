@@ -9,6 +9,7 @@ from rostra.cli.http_api import Api
 from rostra.cli.kv.key_store import KeyStore, KeyValue, key_argument
 from rostra.cli.output import print_bytes, print_line, visible
 from rostra.errors import BadRequest, NotFound
+lazy from rostra.cli.kv.key_history import print_past
 
 COLUMN = 17
 """The column at which the values of ``-detailed`` start."""
@@ -31,8 +32,6 @@ def run(arguments: Sequence[str]) -> None:
     parser.value("separator", "The separator for -keys. If empty, full names are shown.", default="/", metavar="text")
     options = parser.parse(arguments)
     if options.at is not None:
-        from rostra.cli.kv.key_history import print_past  # imported lazily, to keep startup fast
-
         print_past(options)
         return
     argument, store = key_argument(options.arguments), KeyStore(Api(options, prints_lists=True))

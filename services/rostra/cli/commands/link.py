@@ -9,6 +9,7 @@ from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, Api, Refused, path_of
 from rostra.cli.output import print_error, print_json, print_line, print_table
 from rostra.errors import BadRequest, Unsupported
+lazy from rostra.common.admission.invitation import LINK_TEXT_PREFIX
 
 NOT_IMPLEMENTED: Final = 501
 FINGERPRINT_DISPLAY_LENGTH: Final = 16
@@ -116,8 +117,6 @@ def _read_invitation(path: str) -> str:
     try:
         return text_of(path if path == "-" else f"@{path}", "invitation").strip()
     except BadRequest:
-        from rostra.common.admission.invitation import LINK_TEXT_PREFIX
-
         if path.startswith(LINK_TEXT_PREFIX):  # the usual error would print the secret
             raise BadRequest("Specify a file or - for standard input, not the invitation itself", field="invitation") from None
         raise

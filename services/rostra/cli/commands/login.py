@@ -12,6 +12,7 @@ from rostra.cli.http_api import Api
 from rostra.cli.output import print_error, reason_of
 from rostra.common.text.text_files import decode
 from rostra.errors import BadRequest
+lazy from rostra.cli.acl.browser_login import log_in_with_browser
 
 
 def run(arguments: Sequence[str]) -> None:
@@ -52,8 +53,6 @@ def run(arguments: Sequence[str]) -> None:
             body = {"AuthMethod": options.method, "BearerToken": credentials, "Meta": dict(options.meta)}
             response = api.request("POST", "/v1/acl/login", "logging in", body=json.dumps(body).encode())
         else:
-            from rostra.cli.acl.browser_login import log_in_with_browser
-
             response = log_in_with_browser(api, options.method, options.oidc_callback_listen_addr, dict(options.meta))
         token = json.loads(response.body)
         sink.write(token["SecretID"].encode())

@@ -9,6 +9,7 @@ from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api, Refused, path_of
 from rostra.cli.output import print_line, print_table, with_progress
 from rostra.errors import BadRequest, NotFound, Unavailable
+lazy from rostra.common.model.virtual_nodes import UNCONFIRMED
 
 NODE_CHECK = "_node_maintenance"
 SERVICE_CHECK = "_service_maintenance:"
@@ -86,8 +87,6 @@ def _change_on_node(options: Namespace, query: Mapping[str, str], doing: str) ->
 
 def _handle_restored(api: Api, *, confirm_all: bool) -> None:
     """Lists or confirms the instances without an agent that a restore has put into maintenance."""
-    from rostra.common.model.virtual_nodes import UNCONFIRMED  # imports the whole model, which the other forms do not need
-
     critical = api.get("/v1/health/state/critical", "getting checks", list)
     held = [check for check in critical if check["CheckID"].startswith(SERVICE_CHECK) and check["Notes"] == UNCONFIRMED]
     if confirm_all:

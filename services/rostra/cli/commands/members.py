@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Mapping, Sequence
+lazy from typing import Any
 
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
@@ -10,11 +11,7 @@ from rostra.cli.output import print_error, print_json, print_table
 from rostra.errors import BadRequest
 from rostra.version import own_version
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
-
-    Member = Mapping[str, Any]
+type Member = Mapping[str, Any]
 
 STATUSES = {0: "none", 1: "alive", 2: "leaving", 3: "left", 4: "failed"}
 COLOURS = {"alive": "green", "failed": "red", "leaving": "yellow", "left": "dim"}

@@ -14,6 +14,7 @@ from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, OK, Api, path_of
 from rostra.cli.output import print_json, print_line, print_table
 from rostra.errors import BadRequest, NotFound, RostraError, Unsupported
+lazy from rostra.agent.tls.authority import make_key
 
 FORBIDDEN = 403
 TOO_OLD_STATUSES = (405, 501)
@@ -50,8 +51,6 @@ def run_key(arguments: Sequence[str]) -> None:
         """,
     )
     parser.parse(arguments)
-    from rostra.agent.tls.authority import make_key  # the other commands start without cryptography
-
     for line in make_key().decode().splitlines():
         print_line(line)
 

@@ -9,6 +9,8 @@ from rostra.cli.http_api import Api
 from rostra.cli.output import print_json, print_line, print_table
 from rostra.errors import BadRequest, Conflict
 from rostra.version import own_version
+lazy from rostra.cli.operations.restart_wait import MIN_LIMIT_S, STEADY_S, wait
+lazy from rostra.common.text.durations import parse_duration
 
 PATH = "/v1/operator/autopilot/configuration"
 KEYS = (
@@ -109,9 +111,6 @@ def run_state(arguments: Sequence[str]) -> int:
 
 
 def _wait(options: Namespace) -> int:
-    from rostra.cli.operations.restart_wait import MIN_LIMIT_S, STEADY_S, wait  # imported lazily, to keep startup fast
-    from rostra.common.text.durations import parse_duration
-
     try:
         limit_s = parse_duration(options.wait)
     except ValueError as error:

@@ -12,6 +12,7 @@ from collections.abc import Collection, Generator, Sequence
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
 from typing import Any, Final
+lazy import asyncio
 
 from msgspec.structs import replace
 
@@ -27,6 +28,7 @@ from rostra.common.files.durable import make_directory
 from rostra.common.model.admission import fingerprint_of
 from rostra.common.text.text_files import decode
 from rostra.errors import BadRequest, Conflict
+lazy from rostra.agent.admission.forwarded import forwarded_addresses
 
 EDGE_INVITE: Final = "edge.invite"
 """The file with the invitation for replicas, which are DNS or gateway processes that belong to no node."""
@@ -119,10 +121,6 @@ class SecretsDirectory:
         addresses = [each["Address"] for each in peers]
         servers = current_servers(written, cluster.servers, addresses)
         if unknown := [each for each in written if each not in servers]:
-            import asyncio  # imported lazily, to keep startup fast
-
-            from rostra.agent.admission.forwarded import forwarded_addresses
-
             forwarded = asyncio.run(forwarded_addresses(unknown, cluster, len(peers)))
             servers = current_servers(written, cluster.servers, addresses, forwarded)
         if dropped := [each for each in written if each not in servers]:

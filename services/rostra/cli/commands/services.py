@@ -8,6 +8,7 @@ from rostra.cli.flags import Namespace, Parser, add_server_flags, key_value
 from rostra.cli.http_api import Api, path_of
 from rostra.cli.output import print_error, print_line
 from rostra.errors import BadRequest
+lazy from rostra.cli.definitions import read_services
 
 
 def run_deregister(arguments: Sequence[str]) -> None:
@@ -26,8 +27,6 @@ def run_deregister(arguments: Sequence[str]) -> None:
         raise BadRequest(f"Service deregistration requires {wanted}; see rostra services deregister -h")
     ids = [options.id]
     if options.arguments:
-        from rostra.cli.definitions import read_services  # the configuration's readers are slow to import
-
         ids = [service.get("ID") or service["Name"] for service in read_services(options.arguments)]
     api = Api(options)
     for service_id in ids:
@@ -86,12 +85,7 @@ def run_register(arguments: Sequence[str]) -> None:
         raise BadRequest(f"Service registration requires {wanted}; see rostra services register -h")
     if by_flags and not options.name:
         raise BadRequest("Service registration with flags requires -name", field="name")
-    if options.arguments:
-        from rostra.cli.definitions import read_services  # the configuration's readers are slow to import
-
-        services = read_services(options.arguments)
-    else:
-        services = [by_flags]
+    services = read_services(options.arguments) if options.arguments else [by_flags]
     api = Api(options)
     for service in services:
         api.put("/v1/agent/service/register", f'registering service "{service["Name"]}"', body=service)

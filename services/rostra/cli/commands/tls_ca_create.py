@@ -7,6 +7,8 @@ from rostra.cli.files import FOR_ALL, FOR_OWNER, write_new
 from rostra.cli.flags import Parser
 from rostra.cli.output import print_line
 from rostra.errors import Conflict
+lazy from rostra.agent.tls.authority import make_authority
+lazy from rostra.agent.tls.material import utc_now
 
 DAYS = 1825
 
@@ -30,9 +32,6 @@ def run(arguments: Sequence[str]) -> None:
     for path in (certificate_file, key_file):
         if os.path.lexists(path):
             raise Conflict(f"{path} already exists.")
-    from rostra.agent.tls.authority import make_authority
-    from rostra.agent.tls.material import utc_now
-
     allowed = [*options.additional_name_constraint, options.domain, "localhost"] if options.name_constraint else []
     uri = f"spiffe://{options.cluster_id}.{options.domain}" if options.cluster_id else ""
     created = make_authority(utc_now(), options.days, allowed, common_name=options.common_name, uri=uri)

@@ -8,6 +8,8 @@ from rostra.cli.files import FOR_ALL, FOR_OWNER, write_new
 from rostra.cli.flags import Namespace, Parser
 from rostra.cli.output import print_line, reason_of
 from rostra.errors import BadRequest
+lazy from rostra.agent.tls.authority import KeyPair, make_certificate
+lazy from rostra.agent.tls.material import utc_now
 
 KINDS = ("server", "client", "cli")
 DOMAIN = "#DOMAIN#"
@@ -26,9 +28,6 @@ def run(arguments: Sequence[str]) -> None:
     if options.node and not options.server:
         raise BadRequest("-node requires -server")
     ca_file, ca_key_file = (path.replace(DOMAIN, options.domain) for path in (options.ca, options.key))
-    from rostra.agent.tls.authority import KeyPair, make_certificate
-    from rostra.agent.tls.material import utc_now
-
     authority = KeyPair(_read("CA", ca_file), _read("CA key", ca_key_file))
     names, addresses = _names(chosen[0], options)
     created = make_certificate(authority, chosen[0], utc_now(), options.days, names, addresses)

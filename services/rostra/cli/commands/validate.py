@@ -9,6 +9,7 @@ from rostra.config.effective import as_json, as_text
 from rostra.config.load import Sources
 from rostra.config.node_review import is_for_services, load_node
 from rostra.errors import BadRequest
+lazy from rostra.agent.tls.certificates import ProcessCertificates
 
 
 def run(arguments: Sequence[str]) -> None:
@@ -36,8 +37,6 @@ def run(arguments: Sequence[str]) -> None:
     loaded = load_node(sources, as_services=options.services)
     agents = loaded.settings.tls.internal_rpc
     if loaded.settings.tls.is_on and (not agents.renews_itself or os.path.exists(agents.cert_file)):  # otherwise the first start creates it
-        from rostra.agent.tls.certificates import ProcessCertificates
-
         for event, fields in ProcessCertificates(loaded.settings.tls).notes:
             print_error(f"warning: {event}: {', '.join(f'{name}: {value}' for name, value in fields.items())}")
     for warning in loaded.warnings:

@@ -8,12 +8,21 @@ import importlib
 import os
 import sys
 from collections.abc import Sequence
+lazy import shutil
+lazy import signal
+lazy import subprocess
+lazy from contextlib import ExitStack
 
 from rostra.cli import entry, exits
 from rostra.cli.flags import HELP_FLAGS
 from rostra.cli.main import COMMANDS, MISSING, SERVERS
 from rostra.cli.output import print_error
 from rostra.errors import RostraError
+lazy from rostra.agent.signals import hold_signals
+lazy from rostra.cli.image.configuration import with_conventions
+lazy from rostra.cli.image.init import fork_init
+lazy from rostra.cli.processes.node_control import VERBS
+lazy from rostra.common.environment import IMAGE_VARIABLE
 
 WITH_LOW_PORTS = ("/opt/setpriv", "--inh-caps=+net_bind_service", "--ambient-caps=+net_bind_service")
 """Runs a command with permission to bind ports below 1024. The image's copy of setpriv has this one file capability, and passes it on."""
@@ -22,8 +31,6 @@ WITH_LOW_PORTS = ("/opt/setpriv", "--inh-caps=+net_bind_service", "--ambient-cap
 def main() -> int:
     """Runs the command line, and returns the exit code."""
     if os.getpid() == 1:
-        from rostra.cli.image.init import fork_init
-
         fork_init()
     try:
         if os.path.basename(sys.argv[0]) == "entrypoint":
@@ -47,8 +54,6 @@ def main() -> int:
 def full_command(words: Sequence[str]) -> list[str]:
     """Returns a container's command with the executable first. A subcommand of rostra takes precedence over an executable of the same
     name."""
-    import shutil
-
     first = words[0] if words else ""
     if first in ("consul", "rostra"):
         return ["rostra", *words[1:]]
@@ -68,18 +73,11 @@ def starts_server(arguments: Sequence[str]) -> bool:
     if not flags:
         return command != "catalog" or any(name.startswith("ROSTRA_") and value for name, value in os.environ.items())
     if command == "up":
-        from rostra.cli.processes.node_control import VERBS
-
         return not any(word.startswith("-") and word.lstrip("-").partition("=")[0] in VERBS for word in flags)
     return flags[0].startswith("-")
 
 
 def _run_server(command: str, flags: Sequence[str]) -> int:
-    from contextlib import ExitStack
-
-    from rostra.agent.signals import hold_signals
-    from rostra.common.environment import IMAGE_VARIABLE
-
     os.environ[IMAGE_VARIABLE] = "1"
     if os.environ.pop("CONSUL_ALLOW_PRIVILEGED_PORTS", None) is not None:
         _restart_with_low_ports()
@@ -88,8 +86,6 @@ def _run_server(command: str, flags: Sequence[str]) -> int:
         hold_signals()
         gc.set_threshold(entry.STARTUP_GC_THRESHOLD)
         importlib.import_module("rostra.agent.main")  # It configures libraries before their first import.
-    from rostra.cli.image.configuration import with_conventions
-
     with ExitStack() as stack:
         sys.argv[2:] = with_conventions(command, flags, os.environ, stack)
         return entry.main()
@@ -100,8 +96,6 @@ def _restart_with_low_ports() -> None:
 
     Returns only if the container denies the capability. That is not fatal, because many network setups do not need it.
     """
-    import subprocess
-
     try:
         subprocess.run([*WITH_LOW_PORTS, "/bin/true"], check=True, capture_output=True)  # noqa: S603
     except OSError, subprocess.CalledProcessError:
@@ -117,8 +111,6 @@ def _restart_with_low_ports() -> None:
 
 
 def _replace_process(command: list[str]) -> None:
-    import signal
-
     for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores them, and the new process would inherit that.
         signal.signal(number, signal.SIG_DFL)
     try:

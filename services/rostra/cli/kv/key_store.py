@@ -4,14 +4,11 @@ import os
 from binascii import a2b_base64
 from collections.abc import Mapping, Sequence
 from functools import partial
+lazy from typing import Any
 
 from rostra.cli.http_api import Api, Refused
 from rostra.client.settings import quote
 from rostra.errors import BadRequest
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
 
 QUERYING = "querying Consul agent"
 WRITING = "Error! Failed writing data"

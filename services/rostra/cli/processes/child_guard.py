@@ -19,6 +19,7 @@ import signal
 import sys
 import time
 from contextlib import suppress
+lazy import subprocess
 
 POLL_S = 0.02
 KILL_LIMIT_S = 1.0
@@ -139,8 +140,6 @@ def _descendants() -> list[tuple[int, int]]:
 
 def _process_table() -> list[tuple[int, int, int]]:
     """Returns the ID, parent and process group of each running process, from ps(1). Empty if that cannot be started."""
-    import subprocess
-
     try:
         ps = subprocess.Popen(["/bin/ps", "-A", "-o", "pid=", "-o", "ppid=", "-o", "pgid=", "-o", "stat="], stdout=subprocess.PIPE)
     except OSError:

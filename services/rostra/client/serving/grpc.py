@@ -12,7 +12,10 @@ own signal handler.
 import asyncio
 import threading
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+
+lazy import grpc
+lazy import grpc.aio
 
 from rostra.client import Service
 from rostra.client.serving.holding import SigtermDelay
@@ -20,10 +23,6 @@ from rostra.client.serving.listening import process_sockets
 from rostra.client.serving.presence import Presence
 from rostra.client.serving.registration import TTL_S, WAIT_S, AnyClient, Registration
 from rostra.connecting.stopping import draining
-
-if TYPE_CHECKING:
-    import grpc
-    import grpc.aio
 
 GRACE_S: Final = 10.0
 

@@ -5,14 +5,12 @@ import secrets
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 from ipaddress import IPv6Address, ip_address
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rostra.client import Check, Client, Service
 from rostra.client.errors import BadSetting
 from rostra.client.http import Http
-
-if TYPE_CHECKING:
-    from rostra.client import sync
+lazy from rostra.client import sync
 
 WAIT_S: Final = 5.0
 """How long a process keeps serving after it has deregistered, by default.

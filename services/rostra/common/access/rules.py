@@ -14,6 +14,7 @@ import json
 import re
 from collections.abc import Iterator
 from typing import Final, NoReturn
+lazy import difflib
 
 from msgspec import Struct
 
@@ -152,8 +153,6 @@ class _Reader:
         comparison."""
         if len(self._warnings) >= MAX_WARNINGS:
             return
-        import difflib  # imported only if the policy has a mistake
-
         word = written.lower()[:32]
         if word not in known and (likely := difflib.get_close_matches(word, known, n=1, cutoff=0.8)):
             _fail_to_parse(node, f"{_quoted(written)} is not {kind} (did you mean {likely[0]}?)")

@@ -9,6 +9,10 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import IO, Any, Final, NamedTuple
 
+lazy from botocore.config import Config
+lazy from botocore.exceptions import NoCredentialsError
+lazy from botocore.session import Session
+
 from rostra.common.aws import configured_region
 from rostra.connecting.keepalive import LastUse
 
@@ -106,10 +110,6 @@ class Bucket:
     def _connect(self) -> Any:
         """Returns the S3 client. It is reused until the files in ``~/.aws`` change, because a session holds 15 MB in reference cycles,
         which an agent collects late."""
-        from botocore.config import Config
-        from botocore.exceptions import NoCredentialsError
-        from botocore.session import Session
-
         # After a long pause, a firewall may have dropped the connections.
         if self._last_use.record_use() and self._client is not None:
             self._client.close()  # closes only its idle connections; the next request opens one

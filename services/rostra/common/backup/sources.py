@@ -20,7 +20,10 @@ from functools import partial
 from importlib.util import find_spec
 from itertools import chain
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Final, NamedTuple
+from typing import IO, Final, NamedTuple
+lazy from concurrent.futures import ThreadPoolExecutor
+
+lazy from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
 from rostra.common.backup import archive
 from rostra.common.backup.archive import BadSnapshot, read_meta
@@ -30,9 +33,7 @@ from rostra.common.backup.other_files import is_log_or_marker, is_other_archive,
 from rostra.common.backup.schedule import ENDING, SEALED_ENDING, bucket_and_prefix, prefix_and_time
 from rostra.common.text.text_files import as_utf8
 from rostra.errors import BadRequest, RostraError
-
-if TYPE_CHECKING:
-    from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
+lazy from rostra.common.backup.seal import WrongKey, private_keys, recipient_of, unseal
 
 log = logging.getLogger("rostra.agent")
 
@@ -112,8 +113,6 @@ def key_path(key_file: str) -> str:
 
 def read_keys(key_file: str) -> list[X25519PrivateKey]:
     """Returns the private keys in a key file, which may have any common text encoding."""
-    from rostra.common.backup.seal import private_keys  # imported only for an encrypted file
-
     if "AGE-SECRET-KEY-" in key_file.upper():
         raise BadRequest("Error reading the backup key: expected the path of a file, not the key itself")
     with _as_bad_request(f"Error reading the backup key {key_file}"), open(key_file, "rb") as file:
@@ -137,8 +136,6 @@ class BackupKeys:
 
     def decrypt(self, name: str, parts: Iterator[bytes]) -> Iterator[bytes]:
         """Returns an iterator over the decrypted file. The call itself raises ``WrongKey`` for a missing or wrong key."""
-        from rostra.common.backup.seal import WrongKey, recipient_of, unseal
-
         if not (keys := self.load()):
             raise WrongKey(_key_required(name))
         try:
@@ -262,8 +259,6 @@ def _inspect_all(destination: Directory | Bucket, files: Sequence[StoredFile], k
     inspect_file = partial(_inspect, destination, keys)
     if isinstance(destination, Directory):
         return list(filter(None, map(inspect_file, files)))
-    from concurrent.futures import ThreadPoolExecutor  # imported only for a bucket
-
     with ThreadPoolExecutor(CONNECTIONS, "backup") as pool:
         return list(filter(None, pool.map(inspect_file, files)))
 

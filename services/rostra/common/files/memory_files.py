@@ -4,6 +4,7 @@ import contextlib
 import os
 from collections.abc import Generator
 from typing import IO, Final
+lazy import tempfile
 
 from rostra.common.system import DESCRIPTORS
 
@@ -29,8 +30,6 @@ def open_in_memory() -> IO[bytes]:
     """
     with contextlib.suppress(AttributeError, OSError):
         return open(os.memfd_create("rostra"), "wb")
-    import tempfile
-
     return tempfile.TemporaryFile(dir=IN_MEMORY)
 
 
@@ -38,6 +37,4 @@ def _unnamed_file() -> IO[bytes]:
     """Opens a file without a name. The temporary directory is the last resort, because it may be on a disk."""
     with contextlib.suppress(OSError):
         return open_in_memory()
-    import tempfile
-
     return tempfile.TemporaryFile()

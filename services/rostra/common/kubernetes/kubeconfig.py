@@ -14,6 +14,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+lazy import yaml
+
 from rostra.common.environment import child_environment
 from rostra.common.files.memory_files import memory_file
 from rostra.common.model.addresses import host_port
@@ -80,8 +82,6 @@ def _from_file(path: str) -> ApiAccess:
 
 
 def _parsed(text: bytes) -> object:
-    import yaml
-
     with suppress(ValueError):  # JSON may have tabs, which PyYAML refuses
         return json.loads(text)
     with suppress(yaml.YAMLError):

@@ -10,6 +10,7 @@ from ipaddress import ip_address, ip_network
 from pathlib import Path
 
 from msgspec import Struct
+lazy import psutil
 
 from rostra.common.model.addresses import PRIVATE_NETWORKS
 from rostra.common.system import IS_MACOS
@@ -120,8 +121,6 @@ def is_unspecified(address: str) -> bool:
 
 def _portable_addresses() -> tuple[InterfaceAddress, ...]:
     """Reads the addresses with psutil, which is a dependency only on macOS."""
-    import psutil
-
     states = psutil.net_if_stats()
     found = []
     for name, addresses in psutil.net_if_addrs().items():

@@ -21,6 +21,7 @@ from rostra.config.merged import Merged
 from rostra.config.raw_values import Diagnostics
 from rostra.config.roles import SERVER_ROLES, WITHOUT_LISTENER
 from rostra.errors import RostraError
+lazy from rostra.common.admission.node_key import node_id_of, read_node_key, token_of
 
 PATH: Final = "node_key_file"
 
@@ -36,8 +37,6 @@ def resolve_node_key(merged: Merged, admitted: AdmissionResult, diagnostics: Dia
     values, credentials = merged.values, admitted.credentials
     if not (values[PATH] or (credentials is not None and credentials.shares_key)):
         return admitted
-    from rostra.common.admission.node_key import node_id_of  # imported late, so that only such a server pays for it
-
     origin = merged.origin(PATH if values[PATH] else "data_dir")
     try:
         _check_layout(merged, admitted)
@@ -85,8 +84,6 @@ def _check_layout(merged: Merged, admitted: AdmissionResult) -> None:
 
 
 def _read_key(file: str, directory: AdmissionDirectory, credentials: NodeCredentials | None) -> bytes:
-    from rostra.common.admission.node_key import read_node_key, token_of
-
     if credentials is not None and not credentials.shares_key:
         raise RostraError(
             f"the node in {directory.data} already has its own key: omit the key file, or remove the node and use an empty directory"
@@ -110,8 +107,6 @@ def _read_key(file: str, directory: AdmissionDirectory, credentials: NodeCredent
 
 def _stored_key(directory: AdmissionDirectory) -> bytes | None:
     """Returns the key in the data directory, or None if its file is missing or corrupt. The file is then written again at startup."""
-    from rostra.common.admission.node_key import read_node_key
-
     try:
         return read_node_key(directory.key)
     except RostraError:

@@ -3,6 +3,10 @@
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+lazy from botocore.config import Config
+lazy from botocore.session import Session
+lazy from botocore.utils import IMDSRegionProvider
+
 from rostra.common.aws import configured_region
 from rostra.errors import Unavailable
 
@@ -12,10 +16,6 @@ TASKS_PER_REQUEST: Final = 100
 def addresses(pairs: Mapping[str, str]) -> Iterator[str]:
     """Returns the addresses for the key=value ``pairs`` of an auto-join entry. If they contain no credentials, botocore uses those of the
     environment, the files in ``~/.aws``, the task or the instance."""
-    from botocore.config import Config
-    from botocore.session import Session
-    from botocore.utils import IMDSRegionProvider
-
     session = Session()
     region = pairs.get("region") or configured_region(session) or IMDSRegionProvider(session).provide()
     if not region:

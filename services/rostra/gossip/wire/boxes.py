@@ -6,12 +6,12 @@ We send version 1 and accept both.
 
 import functools
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+lazy from cryptography.exceptions import InvalidTag
+lazy from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from rostra.gossip.wire.errors import Reason, WireError
-
-if TYPE_CHECKING:
-    from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 KEY_SIZES: Final = (16, 24, 32)
 NONCE_BYTES: Final = 12
@@ -26,8 +26,6 @@ def encrypt_box(key: bytes, plaintext: bytes, associated: bytes, nonce: bytes) -
 
 def decrypt_box(keys: Sequence[bytes], box: bytes, associated: bytes) -> bytes:
     """Decrypts a box of either version with the first of ``keys`` that fits."""
-    from cryptography.exceptions import InvalidTag
-
     if len(box) < OVERHEAD_BYTES:
         raise WireError(Reason.TRUNCATED, "box")
     version, nonce, ciphertext = box[0], box[1 : 1 + NONCE_BYTES], box[1 + NONCE_BYTES :]
@@ -44,10 +42,6 @@ def decrypt_box(keys: Sequence[bytes], box: bytes, associated: bytes) -> bytes:
 
 @functools.lru_cache(maxsize=64)
 def _cipher(key: bytes) -> AESGCM:
-    from cryptography.hazmat.primitives.ciphers.aead import (
-        AESGCM,
-    )  # imported late, which saves an unencrypted pool 20 ms and 8 MB
-
     return AESGCM(key)
 
 

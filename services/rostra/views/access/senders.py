@@ -5,12 +5,10 @@ The port checks this before it reads the request of a call. Both classes impleme
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rostra.common.model.access import ANONYMOUS_TOKEN, Token
-
-if TYPE_CHECKING:
-    from rostra.views.access.callers import Callers, TokenPermissions
+lazy from rostra.views.access.callers import Callers, TokenPermissions
 
 CACHE_TTL_S: Final = 60.0
 """How long a deleted token can stay exempt in ``ResolvedSenders``. Its requests are still refused."""
