@@ -23,7 +23,7 @@
 ``vitals``         reports delayed changes, stale views and closed ports; ``own_ports`` finds the ports
 ``first_start``    keeps a new server from warning while it waits for the others
 ``full_ports``     reports the ports that are at their connection limit
-``workers``        additional processes that serve DNS
+``workers``        additional processes that serve DNS; ``parent`` ties such a process to the one that has started it
 ``supervision``    notifies the service manager (systemd); ``sandbox`` warns if its sandbox can distort script checks
 ``control``        the process operations of AgentService: information, join, leave, reload; ``host`` describes the machine
 ``departure``      how a server leaves Raft without losing a write

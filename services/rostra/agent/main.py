@@ -41,6 +41,7 @@ from rostra.agent.compose.node import build_checks, build_vitals, external_log
 from rostra.agent.context import ProcessContext, combine
 from rostra.agent.directory import DataDirectory
 from rostra.agent.node.waiting_port import WaitingPort
+from rostra.agent.parent import WORKER_VARIABLE, exit_with_parent
 from rostra.agent.process import EXIT_FAILED, EXIT_OK, STOP_LIMIT_S, Process, Role
 from rostra.agent.reloading import Reloader
 from rostra.agent.signals import SignalHandlers, hold_signals, ignore_signals
@@ -50,7 +51,6 @@ from rostra.agent.tls.credentials import restrict_grpc
 from rostra.agent.tls.expiry_watch import ExpiryWatch
 from rostra.agent.tokens import AgentTokens
 from rostra.agent.wiring import Wiring
-from rostra.agent.workers import WORKER_VARIABLE, exit_with_parent
 from rostra.common import taken_ports
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.files.shared_directory import is_inside_consul_directory

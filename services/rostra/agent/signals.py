@@ -14,8 +14,8 @@ lazy import logging
 
 lazy from rostra.agent.compose.composition import Composition
 lazy from rostra.agent.context import ProcessContext
+lazy from rostra.agent.parent import WORKER_VARIABLE
 lazy from rostra.agent.supervision import ServiceManager
-lazy from rostra.agent.workers import WORKER_VARIABLE
 lazy from rostra.common.kubernetes.stateful_set import is_scaled_away
 lazy from rostra.common.telemetry.log_queue import QUEUE
 lazy from rostra.common.telemetry.report import log_metrics

@@ -18,6 +18,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from rostra.agent.parent import PARENT_VARIABLE, PRELOADING, WORKER_VARIABLE
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.files.durable import replace_file
 from rostra.common.loop.back_off import BackOff
@@ -25,16 +26,9 @@ from rostra.common.model.identity import Identity
 from rostra.common.net.listening import UNIX
 from rostra.common.process_limits import start_program
 from rostra.common.programs.command import KILL_LIMIT_S, watch_exit
-from rostra.common.system import IS_MACOS, terminate_with_parent
+from rostra.common.system import IS_MACOS
 from rostra.config.key import VARIABLE_PREFIX
-from rostra.errors import ConfigError
 
-PARENT_VARIABLE: Final = "_ROSTRA_PARENT"
-WORKER_VARIABLE: Final = "_ROSTRA_WORKER"
-"""Marks a process as a worker. A worker does not count as a process of the node: its parent reloads it and provides its token."""
-PRELOADING: Final = "preloading"
-"""The value of ``WORKER_VARIABLE`` if the parent preloads the views of all names, so that DNS works without the catalog. The worker then
-does the same."""
 _INHERITED_KEYS: Final = (
     "domain",
     "alt_domain",
@@ -210,13 +204,3 @@ def _send(process: subprocess.Popen[bytes], number: signal.Signals) -> None:
     if process.returncode is None:
         with contextlib.suppress(ProcessLookupError):
             os.kill(process.pid, number)
-
-
-def exit_with_parent() -> None:
-    """Makes a worker receive SIGTERM when the parent process exits for any reason. In other processes, does nothing."""
-    parent = os.environ.get(PARENT_VARIABLE)
-    if parent is None:
-        return
-    terminate_with_parent(int(parent))
-    if os.getppid() != int(parent):  # the parent exited before that call
-        raise ConfigError([f"{PARENT_VARIABLE}: process {parent} has exited"])

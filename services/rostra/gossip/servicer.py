@@ -15,7 +15,7 @@ from rostra.common.loop.beats import until_beat_s
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import MAX_MISSING, Member, MemberChange, MemberChangeKind, MemberStatus
-from rostra.common.model.proto import coordinate_to_proto
+from rostra.common.model.proto_coordinates import coordinate_to_proto
 from rostra.common.role_clients.gossip import KeyAction
 from rostra.common.rpc.hello import make_hello
 from rostra.common.rpc.pages import first_page

@@ -20,7 +20,7 @@ from collections.abc import Callable, Mapping
 from importlib import import_module
 from typing import Any, Final, NoReturn
 
-lazy from rostra.agent.workers import PARENT_VARIABLE
+lazy from rostra.agent.parent import PARENT_VARIABLE
 lazy from rostra.cli.entry import main as run
 lazy from rostra.common.rpc.handlers import Handlers
 lazy from rostra.common.telemetry import logs

@@ -10,12 +10,12 @@ severe than ``BEHIND`` (the heartbeats show a fault).
 import asyncio
 import contextlib
 import random
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable
 from typing import Final
 
 from rostra.common.loop.back_off import BackOff
 from rostra.common.model.consistency import Consistency
-from rostra.common.role_clients.calls import Attempt, RetryPolicy, ServerChoice
+from rostra.common.role_clients.calls import Attempt, RetryPolicy, ServerChoice, try_in_turn
 from rostra.common.rpc.batches.calling import Batches
 from rostra.errors import (
     FORGOTTEN,
@@ -145,19 +145,6 @@ class Servers(ServerChoice):
         with contextlib.suppress(TimeoutError, RostraError):
             async with asyncio.timeout_at(deadline):
                 await asyncio.shield(self._views.barrier(Consistency.DEFAULT))
-
-
-async def try_in_turn[Server, T](servers: Iterable[Server], call: Callable[[Server], Awaitable[T]], no_servers: RostraError) -> T:
-    """Calls each server in turn and returns the first response. Raises the last error, or ``no_servers`` if there are none. A connection
-    failure does not replace an error that another server returned."""
-    error = no_servers
-    for server in servers:
-        try:
-            return await call(server)
-        except Unavailable as failure:
-            if error is no_servers or not isinstance(failure, NotConnected):
-                error = failure
-    raise error
 
 
 def _as_retryable(error: Unavailable) -> RostraError:

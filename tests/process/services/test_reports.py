@@ -12,7 +12,7 @@ from dataclasses import replace
 import grpc
 import pytest
 
-from rostra.agent.layout.node_record import has_services
+from rostra.agent.layout.node_services import has_services
 from rostra.common.model.identity import Identity
 from rostra.config import load
 from rostra.version import VERSION

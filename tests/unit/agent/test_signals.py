@@ -4,8 +4,8 @@ import signal
 
 import pytest
 
+from rostra.agent.parent import WORKER_VARIABLE
 from rostra.agent.signals import SignalHandlers
-from rostra.agent.workers import WORKER_VARIABLE
 from rostra.common.model.identity import Identity
 from rostra.config import load
 from tests.support.builders import context_for

@@ -13,7 +13,8 @@ import uvloop
 
 from rostra.agent.compose.dns import _build_workers
 from rostra.agent.directory import DataDirectory
-from rostra.agent.workers import PRELOADING, WORKER_VARIABLE, DnsWorkers
+from rostra.agent.parent import PRELOADING, WORKER_VARIABLE
+from rostra.agent.workers import DnsWorkers
 from rostra.common.model.identity import Identity
 from rostra.config import load
 from rostra.config.effective import as_json

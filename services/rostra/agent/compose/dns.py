@@ -12,9 +12,10 @@ from msgspec.structs import asdict, replace
 
 from rostra.agent.compose.views import Views
 from rostra.agent.context import ProcessContext, Service, socket_ownership
+from rostra.agent.parent import PRELOADING, WORKER_VARIABLE
 from rostra.agent.tls.contexts import server_context
 from rostra.agent.upstream.datacenters import LimitedDatacenters
-from rostra.agent.workers import PRELOADING, WORKER_VARIABLE, DnsWorkers
+from rostra.agent.workers import DnsWorkers
 from rostra.common.net.listening import UNIX
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.caller import TOKEN

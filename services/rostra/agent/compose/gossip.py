@@ -36,7 +36,7 @@ from rostra.gossip.wire.keyring import decode_key
 from rostra.v1.gossip_pb2_grpc import add_GossipServiceServicer_to_server
 from rostra.version import VERSION
 lazy from rostra.agent.admission.keys import NodeKeys
-lazy from rostra.agent.listeners.authorizer import call_catalog
+lazy from rostra.agent.upstream.any_catalog import call_catalog
 lazy from rostra.common.backup.schedule import OUTDATED, TAG, BackupReport
 lazy from rostra.gossip.replicated_keys import ReplicatedKeys
 

@@ -18,9 +18,9 @@ from rostra.agent.node.node import Node
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.relay import Relay
 from rostra.agent.node.sole_roles import adopt_node_id
+from rostra.agent.parent import WORKER_VARIABLE
 from rostra.agent.process import Role
 from rostra.agent.vitals import Measure, Vitals
-from rostra.agent.workers import WORKER_VARIABLE
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.targets import UNIX
@@ -44,7 +44,8 @@ lazy from rostra.agent.layout.announced_port import AnnouncedPort
 lazy from rostra.agent.layout.log_disk import LogDisk
 lazy from rostra.agent.layout.missing_flags import MissingFlags
 lazy from rostra.agent.layout.no_runner import NoRunner
-lazy from rostra.agent.layout.node_record import NodeRecord, has_services
+lazy from rostra.agent.layout.node_record import NodeRecord
+lazy from rostra.agent.layout.node_services import has_services
 lazy from rostra.agent.layout.role_links import RoleLink
 lazy from rostra.agent.layout.wrong_flags import WrongFlag, addressees
 lazy from rostra.agent.tls.contexts import server_context

@@ -6,13 +6,12 @@ Consensus and gossip know nothing about tokens, so each check is a call to a cat
 import asyncio
 import contextlib
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from functools import partial
-from typing import Any, Final
-
-from grpc import aio
+from typing import Final
 
 from rostra.agent.context import ProcessContext
+from rostra.agent.upstream.any_catalog import call_catalog
 from rostra.common.access.authorization_checks import AuthorizationCheck
 from rostra.common.access.levels import Resource
 from rostra.common.access.modes import AccessMode
@@ -21,8 +20,6 @@ from rostra.common.files.durable import replace_file
 from rostra.common.listener.who_may_call import Permission
 from rostra.common.model.access import Token
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.members import MemberStatus
-from rostra.common.model.servers import is_server, server_address
 from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.access_replication import AccessReplicationClient
 from rostra.common.role_clients.catalog import ReadOptions
@@ -30,7 +27,6 @@ from rostra.common.role_clients.catalog_stream import CatalogStreamClient, Watch
 from rostra.common.role_clients.messages import Pace
 from rostra.common.rpc.caller import acting_for
 from rostra.errors import NoServers, PermissionDenied, RostraError, Unsupported
-from rostra.views.servers import try_in_turn
 
 log = logging.getLogger("rostra.agent")
 
@@ -40,21 +36,6 @@ HEARTBEAT_INTERVAL_MS: Final = 10_000
 ACL_MARKER_FILE: Final = "catalog-has-acl"
 """A file that records that the catalog has ACLs, so that the ports are also protected between startup and the catalog's first response."""
 CATALOG_WITHOUT_ACLS: Final = "Permission denied: ACLs are enabled in this process, but disabled in the catalog"
-
-
-async def call_catalog(process: ProcessContext, call: Callable[[aio.Channel], Awaitable[Any]]) -> Any:
-    """Calls ``call`` with a channel to this node's catalog or, if it has none, to each server in gossip until one responds."""
-    wiring, datacenter = process.wiring, process.identity.datacenter
-    if wiring.reaches("catalog"):
-        return await call(wiring.channel("catalog"))
-
-    async def call_at(address: str) -> Any:
-        async with wiring.connector.connect(address) as channel:
-            return await call(channel)
-
-    members, _ = await process.gossip().list_members("lan", MemberStatus.ALIVE)
-    addresses = [server_address(member) for member in members if is_server(member.tags, datacenter)]
-    return await try_in_turn(addresses, call_at, NoServers())
 
 
 class ListenerAuthorizer:

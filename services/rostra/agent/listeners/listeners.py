@@ -37,7 +37,7 @@ from rostra.config.addresses.machine import is_local, is_unspecified
 from rostra.config.network import host_for_agents
 from rostra.config.roles import CLIENT_ROLES
 from rostra.config.values import ALL_ROLES
-lazy from rostra.agent.listeners.authorizer import ListenerAuthorizer, call_catalog
+lazy from rostra.agent.listeners.authorizer import ListenerAuthorizer
 lazy from rostra.agent.listeners.dev_port import dev_port_methods
 lazy from rostra.agent.listeners.link_calls import accepting_marks, forwarding_marks
 lazy from rostra.agent.listeners.member_check import MemberCheck
@@ -45,6 +45,7 @@ lazy from rostra.agent.listeners.operators_servicer import OperatorsByCatalog
 lazy from rostra.agent.node.metrics_port import MetricsPort
 lazy from rostra.agent.node.server_roles import ServerRoles
 lazy from rostra.agent.tls.peer_names import PeerNames
+lazy from rostra.agent.upstream.any_catalog import call_catalog
 lazy from rostra.catalog.role import CatalogRole
 lazy from rostra.common.listener.forward import forward
 lazy from rostra.consensus.etcd.role import EtcdRole

@@ -26,12 +26,8 @@ from rostra.common.loop.time_slices import in_slices, sorted_in_slices, start_re
 from rostra.common.model.catalog import Check, Service, ServiceSummary
 from rostra.common.model.conditions import NO_CONDITIONS, Conditions
 from rostra.common.model.coordinates import Coordinate
-from rostra.common.model.proto import (
-    coordinate_to_proto,
-    node_to_proto,
-    service_to_proto,
-    summary_to_proto,
-)
+from rostra.common.model.proto import node_to_proto, service_to_proto, summary_to_proto
+from rostra.common.model.proto_coordinates import coordinate_to_proto
 from rostra.common.rpc.pages import RAISED_BYTES, NamedPage
 from rostra.v1 import catalog_pb2, gossip_pb2
 from rostra.v1.common_pb2 import ReadMeta

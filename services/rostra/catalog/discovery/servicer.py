@@ -41,13 +41,13 @@ from rostra.common.model.members import Member
 from rostra.common.model.proto import (
     autopilot_change_from_proto,
     autopilot_state_to_proto,
-    coordinate_to_proto,
     coordinate_update_from_proto,
     deregistration_from_proto,
     event_from_proto,
     registration_from_proto,
     status_from_proto,
 )
+from rostra.common.model.proto_coordinates import coordinate_to_proto
 from rostra.common.model.topics import ANY_CHECKS, NODES, SERVICES, SERVICES_WITH_INSTANCES, Topic, TopicKind
 from rostra.common.role_clients.catalog import CatalogClient
 from rostra.common.role_clients.consensus import ConsensusClient, RaftMember, configuration_to_proto

@@ -18,14 +18,13 @@ from rostra.common.model.commands import command_from_proto
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.log_position import LogPosition
 from rostra.common.model.proto import topic_from_proto
-from rostra.common.model.topics import KEY_KINDS, Topic, TopicKind
+from rostra.common.model.topics import KEY_KINDS, MAX_NAME, Topic, TopicKind
 from rostra.common.role_clients.messages import KeptNotice
 from rostra.common.role_clients.streams import in_groups
 from rostra.common.rpc.status import detail_from_error
 from rostra.common.telemetry.clock_check import clock_for_clients_ms
 from rostra.errors import BadRequest, NoPath
 from rostra.v1 import catalog_stream_pb2
-from rostra.views.reads.topic_resolver import MAX_NAME
 
 MAX_UNFRAGMENTED_BYTES: Final = 2 * 1024 * 1024
 """The maximum size of the entries in one message; gRPC limits a message to 4 MiB. Deltas are always smaller (``topics.publisher``)."""

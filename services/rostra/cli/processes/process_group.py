@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final
 
-from rostra.agent.workers import PARENT_VARIABLE
+from rostra.agent.parent import PARENT_VARIABLE
 from rostra.cli import exits
 from rostra.common.environment import child_environment
 from rostra.common.telemetry.log_queue import StreamSink, Writer, plain_notice

@@ -7,7 +7,7 @@
 ``troubles``         registry: the persistent problems that ``rostra status`` shows, and their gossip tag
 ``addresses``        HOST:PORT
 ``members``          a member of a gossip pool, and its changes
-``coordinates``      a network coordinate; ``distance`` orders nodes by distance
+``coordinates``      a network coordinate; ``distance`` orders nodes by distance, and ``proto_coordinates`` converts it
 ``events``           a user event, and its encoding in a Serf user event
 ``servers``          the tags and the service by which servers are found
 ``dns_lookups``      what a DNS name refers to, and whether it resolves

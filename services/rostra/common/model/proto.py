@@ -6,7 +6,7 @@ filled in place, because protobuf would copy one that is built separately. Names
 message as present.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from functools import lru_cache
 from itertools import compress
 from typing import Any, Final
@@ -34,12 +34,12 @@ from rostra.common.model.catalog import (
     locality_of,
 )
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.events import VERSION, Event
+from rostra.common.model.proto_coordinates import coordinate_from_proto, coordinate_to_proto
 from rostra.common.model.proxies import checked_proxy
 from rostra.common.model.topics import KEY_KINDS, SERVICES_WITH_INSTANCES, Topic, TopicKind, key_names_topic, prefix_and_separator
 from rostra.errors import BadRequest
-from rostra.v1 import catalog_pb2, catalog_stream_pb2, event_pb2, gossip_pb2
+from rostra.v1 import catalog_pb2, catalog_stream_pb2, event_pb2
 
 _STATUS_TO_PROTO = {
     HealthStatus.PASSING: catalog_pb2.HEALTH_STATUS_PASSING,
@@ -402,14 +402,6 @@ def autopilot_state_from_proto(message: catalog_pb2.GetAutopilotResponse) -> Aut
     return AutopilotState(autopilot_from_proto(message.configuration), servers, message.failure_tolerance)
 
 
-def coordinate_to_proto(coordinate: Coordinate) -> gossip_pb2.Coordinate:
-    return gossip_pb2.Coordinate(vec=coordinate.vector, error=coordinate.error, adjustment=coordinate.adjustment, height=coordinate.height)
-
-
-def coordinate_from_proto(message: gossip_pb2.Coordinate) -> Coordinate:
-    return Coordinate(tuple(message.vec), message.error, message.adjustment, message.height)
-
-
 def coordinate_update_to_proto(update: CoordinateUpdate) -> catalog_pb2.CoordinateUpdate:
     return catalog_pb2.CoordinateUpdate(node=update.node, coordinate=coordinate_to_proto(update.coordinate))
 
@@ -418,10 +410,6 @@ def coordinate_update_from_proto(message: catalog_pb2.CoordinateUpdate) -> Coord
     if not message.HasField("coordinate"):
         raise BadRequest("update.coordinate is required", field="update.coordinate")
     return CoordinateUpdate(message.node, coordinate_from_proto(message.coordinate))
-
-
-def coordinates_from_proto(messages: Iterable[gossip_pb2.MemberCoordinate]) -> dict[str, Coordinate]:
-    return {message.name: coordinate_from_proto(message.coordinate) for message in messages}
 
 
 def consistency_from_proto(number: int) -> Consistency:

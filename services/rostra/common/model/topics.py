@@ -13,6 +13,9 @@ from rostra.common.model.sessions import Session
 SEPARATOR: Final = "\0"
 """Joins the parts of an entry's key. NUL sorts before all other characters, so keys sort by their parts."""
 
+MAX_NAME: Final = 65_536
+"""A longer name is not sent to the server. No name of over 1,024 characters can be registered, but a backup of Consul may have one."""
+
 
 class TopicKind(enum.IntEnum):
     """The type of a topic. The value is the number in the protobuf enum."""

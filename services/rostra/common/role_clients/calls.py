@@ -7,7 +7,7 @@ The *hold time* is how long a request may wait for a leader (``performance.rpc_h
 import enum
 import secrets
 from abc import ABC, abstractmethod
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import aclosing
 from functools import cache, partial
 from typing import Any, ClassVar, Final, NamedTuple, Self
@@ -21,7 +21,7 @@ from rostra.common.rpc.hold_time import HOLD_S, call_limit_s
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.common.rpc.pages import all_pages
 from rostra.common.rpc.status import CALL_FAILURES, error_from_failure, error_from_rpc, require_decoded
-from rostra.errors import Unavailable
+from rostra.errors import NotConnected, RostraError, Unavailable
 from rostra.v1 import common_pb2
 
 REQUEST_ID_BYTES: Final = 16
@@ -254,3 +254,16 @@ async def converted[T](convert: Callable[[Any], T], others: AsyncGenerator[Any],
             yield convert(message)
         async for message in others:
             yield convert(message)
+
+
+async def try_in_turn[Server, T](servers: Iterable[Server], call: Callable[[Server], Awaitable[T]], no_servers: RostraError) -> T:
+    """Calls each server in turn and returns the first response. Raises the last error, or ``no_servers`` if there are none. A connection
+    failure does not replace an error that another server returned."""
+    error = no_servers
+    for server in servers:
+        try:
+            return await call(server)
+        except Unavailable as failure:
+            if error is no_servers or not isinstance(failure, NotConnected):
+                error = failure
+    raise error

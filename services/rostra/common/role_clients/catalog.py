@@ -22,12 +22,12 @@ from rostra.common.model.proto import (
     autopilot_change_to_proto,
     autopilot_state_from_proto,
     consistency_from_proto,
-    coordinate_from_proto,
     coordinate_update_to_proto,
     deregistration_to_proto,
     event_to_proto,
     registration_to_proto,
 )
+from rostra.common.model.proto_coordinates import coordinate_from_proto
 from rostra.common.model.servers import Datacenter
 from rostra.common.role_clients.calls import RetryPolicy, ServerClient
 from rostra.common.role_clients.gossip import KEYS_TIMEOUT_S, KeyAction, KeyChange

@@ -11,7 +11,7 @@ from msgspec import Struct
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
-from rostra.common.model.proto import coordinates_from_proto
+from rostra.common.model.proto_coordinates import coordinates_from_proto
 from rostra.common.role_clients.calls import messages_of, response_of
 from rostra.common.rpc.hello import check_hello, make_hello
 from rostra.common.rpc.hold_time import HOLD_S

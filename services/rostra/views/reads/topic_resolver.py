@@ -14,7 +14,7 @@ import re
 from typing import Final
 
 from rostra.common.model.catalog import Node
-from rostra.common.model.topics import NAMED, NO_NAME, NODES, SERVICES, Topic, TopicKind, for_older_server, node_key
+from rostra.common.model.topics import MAX_NAME, NAMED, NO_NAME, NODES, SERVICES, Topic, TopicKind, for_older_server, node_key
 from rostra.views.subscriptions.subscription import TopicSubscription
 from rostra.views.subscriptions.table import Subscriptions
 from rostra.views.view import View, name_bytes
@@ -23,8 +23,6 @@ MAX_ABSENT: Final = 1024
 """Maximum number of empty views for each list. When it is reached, all are dropped."""
 MAX_LISTS: Final = 64
 """Maximum number of lists that have empty views."""
-MAX_NAME: Final = 65_536
-"""A longer name is not sent to the server. No name of over 1,024 characters can be registered, but a backup of Consul may have one."""
 
 _UUID = re.compile(r"[0-9a-fA-F]{8}-([0-9a-fA-F]{4}-){3}[0-9a-fA-F]{12}")
 

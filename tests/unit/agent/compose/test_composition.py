@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from rostra.agent import compose as builders
 from rostra.agent.compose.composition import compose
-from rostra.agent.workers import PRELOADING, WORKER_VARIABLE
+from rostra.agent.parent import PRELOADING, WORKER_VARIABLE
 from rostra.common.model.identity import Identity
 from rostra.common.telemetry import logs
 from rostra.config import load
