@@ -25,8 +25,8 @@ Function = ast.FunctionDef | ast.AsyncFunctionDef
 def python_api() -> Page:
     yield "## The client"
     yield from _class(Client, "Client", with_constructor=True)
-    for part, name in inspect.get_annotations(Client).items():
-        yield from _class(getattr(import_module(f"rostra.client.{part}"), name), f"client.{part}")
+    for part, kind in inspect.get_annotations(Client).items():
+        yield from _class(kind, f"client.{part}")
     yield from _class(locks.Lock, "Lock")
     yield from _class(locks.Election, "Election")
 

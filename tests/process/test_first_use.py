@@ -8,7 +8,6 @@ import signal
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from queue import SimpleQueue
 
 import grpc
 import pytest
@@ -16,14 +15,13 @@ import pytest
 import rostra
 from rostra.agent.compose.composition import LAZY_MODULES
 from rostra.common.first_use import REPLACED
-from rostra.envoy.v3.discovery_pb2 import DiscoveryRequest, DiscoveryResponse
-from rostra.xds.resources import ENDPOINTS, METHOD, SERVICE
-from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
 from .harness.defaults import SOON_S
+from .harness.deployment import six_processes
 from .harness.machines import Machine, Site, site_in
 from .harness.program import Program
+from .late_features import LATE_PATHS, endpoints_over_xds
 
 pytestmark = pytest.mark.process
 
@@ -34,12 +32,13 @@ signal.signal(signal.SIGWINCH, lambda *_: print("modules:", *sys.modules, flush=
 from rostra.cli.entry import main
 sys.exit(main())
 """
+ROLES = ("gossip", "consensus", "catalog", "local", "dns", "gateway")
 OF_SERVERS = (
     "rostra.catalog", "rostra.consensus", "rostra.common.backup", "rostra.common.role_clients.consensus", "rostra.v1.consensus_pb2_grpc",
     "rostra.v1.raft_pb2_grpc", "rostra.agent.admission.handler", "rostra.agent.admission.port", "rostra.agent.admission.from_backup",
     "rostra.agent.listeners.member_check", "rostra.agent.listeners.operators_servicer", "rostra.agent.replica", "jwt",
 )  # fmt: skip
-AT_FIRST_USE = tuple(module for modules in LAZY_MODULES.values() for module in modules)
+AT_FIRST_USE = LAZY_MODULES
 NOT_NEEDED = (
     "rostra.gateway.console", "rostra.envoy", "rostra.client", "rostra.cli.commands", "rostra.testing", "rich", "dns", "yaml", "botocore",
     "opentelemetry", "html", "http.client", "http.server", "urllib.request", "wsgiref", "tempfile", "logging.handlers",
@@ -47,10 +46,6 @@ NOT_NEEDED = (
 FOR_LINKS = ("rostra.agent.admission.link_dialler", "rostra.catalog.links.channel", "rostra.catalog.federation.link_route")
 """A link arrives through the log, where no caller could receive a failed import."""
 ONLY_FOR_TLS = ("cryptography", "email")
-LATE_PATHS = (
-    "/", "/v1/openapi.json", "/ui/", "/v1/console/services", "/v1/acl/tokens", "/v1/operator/raft/configuration", "/v1/operator/secrets",
-    "/v1/snapshot", "/v1/agent/metrics?format=prometheus", "/v1/catalog/nodes?filter=Node+matches+%22.%22", "/v1/kv-history/a",
-)  # fmt: skip
 
 
 def installed_in(directory: Path) -> Program:
@@ -66,22 +61,14 @@ def installed_in(directory: Path) -> Program:
 
 def loaded(machine: Machine, *packages: str) -> set[str]:
     """Those of the packages or modules that the agent has imported."""
-    process = machine.processes[-1]
+    return loaded_in(machine.processes[-1], *packages)
+
+
+def loaded_in(process, *packages):
     before = len(process.lines)
     process.send(signal.SIGWINCH)
     line = eventually(lambda: next((each for each in process.lines[before:] if each.startswith("modules:")), ""), SOON_S)
     return set(line.split()).intersection(packages)
-
-
-def endpoints_over_xds(site: Site, client: Machine) -> DiscoveryResponse:
-    with grpc.insecure_channel(f"{client.host}:{site.ports.grpc}") as channel:
-        stream = channel.stream_stream(f"/{SERVICE}/{METHOD}", DiscoveryRequest.SerializeToString, DiscoveryResponse.FromString)
-        requests: SimpleQueue[DiscoveryRequest | None] = SimpleQueue()
-        requests.put(DiscoveryRequest(type_url=ENDPOINTS, resource_names=["consul"]))
-        try:
-            return next(stream(iter(requests.get, None), timeout=stretched(SOON_S), metadata=[("x-consul-token", site.token)]))
-        finally:
-            requests.put(None)
 
 
 def undocumented_failures(machine: Machine) -> list[str]:
@@ -104,6 +91,27 @@ def test_a_plain_client_loads_neither_servers_nor_what_it_has_not_used(site: Sit
     site.program = installed_in(site.directory / "installed")
     client = site.machine("client").start(f"-retry-join={server.host}:{site.ports.serf_lan}", "-retry-interval=1s").serves()
     assert not loaded(client, *OF_SERVERS, *AT_FIRST_USE, *NOT_NEEDED, *ONLY_FOR_TLS)
+
+
+@pytest.mark.ci
+def test_a_separate_service_loads_no_other_service(tmp_path):
+    """A field of a struct that names a lazily imported class would load it in every process."""
+    node = six_processes(tmp_path)
+    node.program = installed_in(tmp_path / "installed")
+    packages = {f"rostra.{role}.role" for role in ROLES} | {"rostra.consensus.raft.role", "rostra.views.hub"}
+    try:
+        node.start()
+        found = {role: loaded_in(node.running[role], *packages, "google.protobuf.internal.python_message") for role in ROLES}
+    finally:
+        node.stop()
+    assert found == {
+        "gossip": {"rostra.gossip.role"},
+        "consensus": {"rostra.consensus.raft.role"},
+        "catalog": {"rostra.catalog.role"},
+        "local": {"rostra.local.role", "rostra.views.hub"},
+        "dns": {"rostra.dns.role", "rostra.views.hub"},
+        "gateway": {"rostra.gateway.role", "rostra.dns.role", "rostra.views.hub"},
+    }
 
 
 def test_an_admitted_client_loads_the_rest_at_first_use_and_survives_if_it_cannot(site: Site) -> None:

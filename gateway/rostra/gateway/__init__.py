@@ -12,7 +12,7 @@ Each directory imports only those above it:
 
 ``traffic``      the requests, errors and latencies of the last minutes
 ``refusal_log``  logs refused registrations and heartbeats
-``routes``       collects the routes that ``api`` and ``console`` export
+``routes``       collects the routes that ``api`` and ``console`` export; ``late_routes`` has those that are loaded at first use
 ``openapi``      the API description, and the page at ``/``
 ``role``         builds the gateway from its ``settings``; ``metrics`` has its Prometheus metrics
 """

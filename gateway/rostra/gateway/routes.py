@@ -3,12 +3,11 @@
 https://developer.hashicorp.com/consul/api-docs lists the endpoints.
 """
 
-from importlib import import_module
-from typing import Any
+from typing import Final
 
 from rostra.gateway.api import agent, discovery
 from rostra.gateway.api.base.endpoint_group import EndpointContext
-from rostra.gateway.api.base.route import Route, Table
+from rostra.gateway.api.base.route import LateRoutes, Table
 from rostra.gateway.api.base.upstreams import Backends
 from rostra.gateway.api.discovery.catalog import CatalogRoutes
 from rostra.gateway.api.kv.keys import KeyEndpoints
@@ -21,7 +20,12 @@ from rostra.gateway.api.queries.queries import QueryEndpoints
 from rostra.gateway.reads.reads import Reads
 from rostra.gateway.settings import GatewaySettings
 from rostra.gateway.traffic import Traffic
-lazy from rostra.gateway.api.operator import autopilot, keyring, raft, secrets, snapshot
+lazy from rostra.gateway.late_routes import late_routes
+
+LATE_MODULES: Final = ("rostra.gateway.late_routes", "rostra.common.role_clients.snapshot")
+LATE_PREFIXES: Final = ("/v1/openapi.", "/v1/kv-history", "/v1/operator/", "/v1/snapshot", "/v1/links", "/v1/console/")
+"""The paths of ``late_routes``, besides ``/`` and ``ACL_PREFIXES``."""
+ACL_PREFIXES: Final = ("/v1/acl/", "/v1/internal/acl/")
 
 
 def build_table(backends: Backends, settings: GatewaySettings, traffic: Traffic | None = None) -> tuple[Table, Reads]:
@@ -34,24 +38,11 @@ def build_table(backends: Backends, settings: GatewaySettings, traffic: Traffic 
     table.add(KeyEndpoints(context, catalog).routes())
     table.add(SessionEndpoints(context).routes(catalog))
     table.add(TransactionEndpoint(context).routes())
-    table.add_lazily(r"/$|/v1/openapi\.", lambda: _module("openapi").DescriptionEndpoints(table).routes())
     table.add(QueryEndpoints(context).routes())
     table.add(CoordinateEndpoints(context, nodes).routes())
-    table.add_lazily("/v1/(operator/)?kv-history", lambda: _module("api.kv.history").HistoryEndpoints(context).routes())
-    table.add_lazily("/v1/operator/|/v1/snapshot", lambda: _operator_routes(context))
-    table.add_lazily("/v1/links", lambda: _module("api.operator.links").LinkEndpoints(context).routes())
     table.add(StatusReads(context).routes())
     table.add(agent.routes(context))
-    table.add_lazily("/v1/console/", lambda: _module("console.endpoints").ConsoleEndpoints(context, nodes).routes())
-    if backends.acl is not None:  # otherwise ``server/unserved`` handles these paths
-        table.add_lazily("/v1/acl/|/v1/internal/acl/", lambda: _module("api.acl").routes(context, backends.acl, table))
+    table.add_lazily(
+        LateRoutes(LATE_PREFIXES + (ACL_PREFIXES if backends.acl else ()), LATE_MODULES, lambda: late_routes(context, nodes, table))
+    )
     return table, reads
-
-
-def _operator_routes(context: EndpointContext) -> list[Route]:
-    groups = keyring.KeyringEndpoints, secrets.SecretsEndpoints, raft.RaftOperator, autopilot.AutopilotEndpoints
-    return [route for group in (*groups, snapshot.SnapshotEndpoints) for route in group(context).routes()]
-
-
-def _module(name: str) -> Any:
-    return import_module(f"rostra.gateway.{name}")

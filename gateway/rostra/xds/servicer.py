@@ -4,13 +4,14 @@ from collections.abc import AsyncIterable, AsyncIterator
 
 import grpc
 
-from rostra.common.first_use import first_use
+from rostra.common.first_use import load
 from rostra.common.loop.stream_tasks import StreamTasks
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.handlers import Handlers
 from rostra.xds import metrics
 from rostra.xds.assignments import Assignments
 from rostra.xds.resources import ENDPOINTS, METHOD, SERVICE
+lazy from rostra.xds.client import Client
 
 
 class DiscoveryServicer:
@@ -27,9 +28,7 @@ class DiscoveryServicer:
 
     async def stream_aggregated_resources(self, requests: AsyncIterable[bytes], context: object) -> AsyncIterator[bytes]:
         """Serves a stream until the client closes it."""
-        with first_use("xDS"):
-            import rostra.xds.endpoints  # noqa: F401 - the assignments need it, and cannot report a failure
-            from rostra.xds.client import Client
+        await load("xDS", "rostra.xds.client", "rostra.xds.endpoints")  # the assignments cannot report a failed import
         client = Client(self._assignments, TOKEN.get())
         try:
             async with StreamTasks() as tasks:

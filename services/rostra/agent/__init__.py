@@ -3,6 +3,7 @@
 ``main``           the lifecycle of a process: load, identify, build, run, stop; ``banner`` is the text printed at startup
 ``tls``            certificates for channels and listeners
 ``signals``        handlers of SIGINT, SIGTERM, SIGHUP, SIGUSR1 and SIGUSR2
+``annotations``    frees the memory of annotations
 ``reloading``      passes changed settings to the code that uses them; ``file_watch`` reloads when a file changes
 ``syslog``         sends the log to syslog
 ``directory``      the data directory: locks and the node ID

@@ -24,6 +24,7 @@ from rostra.agent.node.own import STOP_DELAY_S
 from rostra.agent.node.roster import tcp_address
 from rostra.common.access.operations import GossipOperation
 from rostra.common.files.disk_threads import on_disk
+from rostra.common.first_use import load
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.processes import ProcessState
 from rostra.common.role_clients.gossip import GossipClient
@@ -57,7 +58,7 @@ class Control:
         self._gossip = gossip
         self._authorize = authorize
         has_consensus = process.identity.server and process.wiring.reaches("consensus")
-        self._consensus = _consensus_at(process.wiring.channel("consensus")) if has_consensus else None
+        self._consensus: Consensus | None = ConsensusClient(process.wiring.channel("consensus")) if has_consensus else None
         self._leave_task: asyncio.Task[None] | None = None
         self._is_committed_to_leave = False
         """Whether the leave has progressed so far that Raft can no longer refuse it."""
@@ -253,10 +254,10 @@ class Control:
         """Returns a consensus client when ``-consensus`` is not set, by searching the data directory and then the node's process list."""
         path, wiring = self._process.path, self._process.wiring
         if path is not None and await on_disk((path / "consensus.sock").is_socket):
-            return _consensus_at(wiring.socket(path / "consensus.sock"))
+            return await _consensus_at(wiring.socket(path / "consensus.sock"))
         for other in self.node.listed():
             if "consensus" in other.roles and (address := tcp_address(other)):
-                return _consensus_at(wiring.channel_at("consensus", address))
+                return await _consensus_at(wiring.channel_at("consensus", address))
         return None
 
     async def _stop_after(self, drain_s: float, whole_node: bool) -> None:
@@ -278,5 +279,6 @@ class Control:
             log.warning("failed to leave the gossip pools; other members will mark this node as failed", extra={"reason": error})
 
 
-def _consensus_at(channel: aio.Channel) -> Consensus:
+async def _consensus_at(channel: aio.Channel) -> Consensus:
+    await load("the client of consensus", "rostra.common.role_clients.consensus")
     return ConsensusClient(channel)

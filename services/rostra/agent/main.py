@@ -9,7 +9,7 @@ process that belongs to no node.
 import os
 
 from rostra.common.environment import IMAGE_VARIABLE, initial_environment, set_own_variable
-from rostra.common.first_use import import_only, pin_version
+from rostra.common.first_use import import_with_lazy, pin_version
 from rostra.common.system import disable_grpc_fork_handlers
 
 # Must be set before the import of grpc: its C core would print errors that rostra reports itself, in one line.
@@ -18,7 +18,10 @@ set_own_variable("GRPC_VERBOSITY", "NONE")
 set_own_variable("GRPC_DNS_RESOLVER", "native")
 disable_grpc_fork_handlers()
 # The rest of this library is an HTTP server and client, which take 3 MB.
-import_only("prometheus_client", "core", "gc_collector", "platform_collector", "process_collector")
+import_with_lazy("prometheus_client", "prometheus_client", "prometheus_client.exposition")
+# The implementation of messages in Python takes 1 MB, and the one in C does not use it.
+import_with_lazy("google.protobuf.descriptor_pool", "google.protobuf.internal")
+import_with_lazy("google.protobuf.internal.builder", "google.protobuf.internal")
 
 import asyncio
 import contextlib

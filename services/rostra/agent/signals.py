@@ -16,6 +16,7 @@ lazy from rostra.agent.compose.composition import Composition
 lazy from rostra.agent.context import ProcessContext
 lazy from rostra.agent.parent import WORKER_VARIABLE
 lazy from rostra.agent.supervision import ServiceManager
+lazy from rostra.common.first_use import load
 lazy from rostra.common.kubernetes.stateful_set import is_scaled_away
 lazy from rostra.common.telemetry.log_queue import QUEUE
 lazy from rostra.common.telemetry.report import log_metrics
@@ -87,6 +88,7 @@ class SignalHandlers:
             return number == signal.SIGINT and self._is_agent and not join.skip_leave_on_interrupt
         if (should_leave := self._is_agent and join.leave_on_terminate) or not kubernetes.stateful_set:
             return should_leave
+        await load("the Kubernetes client", "rostra.common.kubernetes.stateful_set")
         # Each process of the pod checks this, so that all services run until the server has left Raft.
         return await is_scaled_away(kubernetes.kubeconfig, kubernetes.stateful_set, self._process.identity.name)
 

@@ -1,11 +1,10 @@
 """An in-process HTTP API, without a port, for the configured watches of a process that does not run the gateway role."""
 
 import asyncio
-import importlib
 from collections.abc import Callable
 
 from rostra.agent.process import Role
-from rostra.common.first_use import first_use
+from rostra.common.first_use import first_use, load
 from rostra.common.part import Part
 lazy from rostra.gateway.role import GatewayRole
 
@@ -25,9 +24,8 @@ class WatchGateway(Part):
         self._built = asyncio.Event()
 
     async def connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        await load("the HTTP API", "rostra.agent.compose.gateway")
         with first_use("the HTTP API"):
-            if self._gateway is None:
-                await asyncio.to_thread(importlib.import_module, "rostra.agent.compose.gateway")
             self._gateway = self._gateway or self._build()
         self._built.set()
         return await self._gateway.connect()

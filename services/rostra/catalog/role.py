@@ -19,16 +19,9 @@ from grpc import aio
 from msgspec import Struct, field
 
 from rostra.catalog import metrics
-from rostra.catalog.acl.leader import AccessLeader
-from rostra.catalog.acl.replica import AccessReplica
 from rostra.catalog.acl.replication_servicer import AclReplicationServicer
-from rostra.catalog.acl.servicer import AclServicer
 from rostra.catalog.admission.admissions import Admissions, AdmissionSettings, check_renewal
-from rostra.catalog.admission.link_provider import LinkProvider
 from rostra.catalog.admission.link_servicer import LinkServicer
-from rostra.catalog.admission.member_sweep import MemberSweep
-from rostra.catalog.admission.members import Members
-from rostra.catalog.admission.reports import Reports
 from rostra.catalog.admission.secrets import SecretsKeeper, SecretsSettings
 from rostra.catalog.admission.servicer import SecretsServicer
 from rostra.catalog.agentless.expiry import VirtualExpiry
@@ -83,6 +76,7 @@ from rostra.catalog.sessions.renewals import SessionRenewals
 from rostra.catalog.sessions.servicer import SessionServicer
 from rostra.catalog.streams.servicer import CatalogStreamServicer, cluster_changed_error
 from rostra.common.access.modes import enforces
+from rostra.common.first_use import load
 from rostra.common.hints import HintReader, read_scope
 from rostra.common.loop.beats import next_beat
 from rostra.common.model.access import MANAGEMENT_POLICY
@@ -119,6 +113,13 @@ from rostra.v1.secrets_pb2_grpc import add_SecretsServiceServicer_to_server
 from rostra.v1.sessions_pb2_grpc import add_SessionServiceServicer_to_server
 from rostra.v1.snapshot_pb2_grpc import add_SnapshotServiceServicer_to_server
 from rostra.views.reader import CatalogWriter
+lazy from rostra.catalog.acl.leader import AccessLeader
+lazy from rostra.catalog.acl.replica import AccessReplica
+lazy from rostra.catalog.acl.servicer import AclServicer
+lazy from rostra.catalog.admission.link_provider import LinkProvider
+lazy from rostra.catalog.admission.member_sweep import MemberSweep
+lazy from rostra.catalog.admission.members import Members
+lazy from rostra.catalog.admission.reports import Reports
 lazy from rostra.catalog.backup.schedule import BackupSchedule
 lazy from rostra.catalog.federation.link_route import OutgoingLink
 
@@ -533,6 +534,7 @@ class CatalogRole:
         if settings is None:
             await announcing(lambda: None)
             return
+        await load("backups", "rostra.catalog.backup.schedule")
         schedule = BackupSchedule(
             self._parts, settings.to, settings.interval_s, settings.keep, keep_daily=settings.keep_daily, data_dir=settings.data_dir
         )

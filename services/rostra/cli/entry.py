@@ -6,6 +6,7 @@ It imports almost nothing, so that a server process can install its signal handl
 import gc
 import sys
 
+lazy from rostra.agent.annotations import drop_function_annotations
 lazy from rostra.agent.signals import hold_signals
 lazy from rostra.cli.main import main as run
 
@@ -18,6 +19,12 @@ def main() -> int:
     """Runs the command line; returns the exit code."""
     first, second = [*sys.argv[1:3], "", ""][:2]
     if sys.platform != "win32" and first in SERVERS and (not second or second.startswith("-")):  # rostra catalog nodes is a client
-        hold_signals()
-        gc.set_threshold(STARTUP_GC_THRESHOLD)  # until rostra.common.telemetry.garbage sets it
+        prepare_server()
     return run()
+
+
+def prepare_server() -> None:
+    """Prepares a process that runs services. Call it before their modules are imported."""
+    hold_signals()
+    drop_function_annotations()
+    gc.set_threshold(STARTUP_GC_THRESHOLD)  # until rostra.common.telemetry.garbage sets it

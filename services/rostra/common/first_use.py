@@ -1,5 +1,8 @@
 """Imports modules lazily, when a running agent first needs them (docs/design/processes.md#what-a-process-loads).
 
+``load`` imports them in a thread, because the event loop must not wait for a file. Await it before the first use of a ``lazy import``,
+unless that use is during the start or in a thread.
+
 Such an import can fail: the process may be out of file descriptors, or the package may have been upgraded since it started. The caller then
 gets ``Unavailable``, and the next use tries again.
 """
@@ -13,9 +16,22 @@ from importlib.util import find_spec, module_from_spec
 from typing import Any, Final, cast
 
 from rostra import version
+from rostra.common.files.disk_threads import on_disk
 from rostra.errors import Unavailable
 
 REPLACED: Final = "the installed rostra has changed since this process started: restart it"
+
+_loaded: set[str] = set()
+"""The modules that ``load`` has imported. ``sys.modules`` also has those that another thread is still importing."""
+
+
+async def load(what: str, *modules: str) -> None:
+    """Imports the modules of the feature named ``what``. Raises ``Unavailable`` if that fails."""
+    for module in modules:
+        if module not in _loaded:
+            with first_use(what):
+                await on_disk(import_module, module)
+            _loaded.add(module)
 
 
 @contextmanager
@@ -41,26 +57,15 @@ def lazy_proxy[T](what: str, make: Callable[[], T]) -> T:
     return cast("T", Proxy())
 
 
-def import_only(package: str, *modules: str) -> None:
-    """Imports only the given submodules of a package, and exposes their names on the package. The package's ``__init__`` runs only when
-    another name is first read."""
-    if package in sys.modules or (spec := find_spec(package)) is None or (loader := spec.loader) is None:
+def import_with_lazy(name: str, *lazy_modules: str) -> None:
+    """Imports a module of a library as if its own imports from ``lazy_modules`` had the keyword ``lazy``."""
+    if name in sys.modules or (spec := find_spec(name)) is None or spec.loader is None:
         return
-    library = sys.modules[package] = module_from_spec(spec)
-    names = vars(library)
-    for module in modules:
-        names.update({name: value for name, value in vars(import_module(f"{package}.{module}")).items() if not name.startswith("_")})
-
-    def complete(name: str) -> Any:
-        del names["__getattr__"]
-        try:
-            loader.exec_module(library)
-        except BaseException:
-            names["__getattr__"] = complete
-            raise
-        return getattr(library, name)
-
-    names["__getattr__"] = complete
+    module = sys.modules[name] = module_from_spec(spec)
+    vars(module)["__lazy_modules__"] = lazy_modules
+    spec.loader.exec_module(module)
+    if parent := name.rpartition(".")[0]:
+        setattr(sys.modules[parent], name.rpartition(".")[2], module)
 
 
 class _VersionPin:

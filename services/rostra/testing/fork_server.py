@@ -60,7 +60,7 @@ def import_agent(before_freeze: Callable[[], object] = lambda: None) -> None:
     ``before_freeze``, and freezes the garbage collector."""
     for module in MODULES:
         import_module(f"rostra.{module}")
-    import_module("rostra.agent.compose.composition").import_lazy_modules(["gateway"])
+    import_module("rostra.agent.compose.composition").import_lazy_modules()
     for codec in ("ascii", "idna"):
         "a".encode(codec)
     import_module("rostra.config").load(["-dev"], {})

@@ -15,7 +15,7 @@ VARIABLE = "LOOP_FILE_CALLS"
 EVENTS = {"open", *(f"os.{name}" for name in ("chmod", "chown", "link", "listdir", "mkdir", "remove", "rename", "rmdir", "scandir"))}
 UNAUDITED = ("stat", "lstat", "access", "statvfs", "fstatvfs", "fsync", "fdatasync", "read", "write", "pread", "pwrite")
 IN_MEMORY = ("/proc/", "/sys/", "/dev/", "/memfd:")
-READERS_OF_CODE = ("importlib", "linecache", "subprocess")
+READERS_OF_CODE = ("linecache", "subprocess")
 
 
 def report_to(path):

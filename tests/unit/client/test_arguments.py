@@ -2,6 +2,7 @@
 
 import inspect
 import math
+from annotationlib import Format
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import timedelta
@@ -37,7 +38,11 @@ async def test_every_public_argument_is_checked(client: Client) -> None:
         for_httpx2.AsyncTransport,
         *methods,
     ):
-        parameters = {name: each for name, each in inspect.signature(function).parameters.items() if name != "options"}
+        parameters = {
+            name: each
+            for name, each in inspect.signature(function, annotation_format=Format.STRING).parameters.items()
+            if name != "options"
+        }
         needed = {name: RIGHT.get(each.annotation, "a") for name, each in parameters.items() if each.default is each.empty}
         for name, each in parameters.items():
             with pytest.raises(BadSetting, match=f"^{name}: expected "):

@@ -80,6 +80,7 @@ class HttpListener:
     ) -> None:
         self.guard = guard or Guard(settings.node_name)
         self.rates = rates or Rates()
+        self.table = table
         self.reads = reads
         self.limits = settings.limits
         """A new value applies to open connections too."""

@@ -8,6 +8,7 @@ is one request with its response, and a *head* is a request line with its header
 import asyncio
 from collections import deque
 from collections.abc import Mapping
+from contextlib import suppress
 from time import perf_counter
 from typing import Final, cast
 
@@ -101,7 +102,8 @@ class HttpProtocol(asyncio.Protocol):
         """A response that is written at the end of this event loop iteration."""
         # The request that is being received
         self._held_query = b""
-        """The bytes of a blocking query that is held during a burst, not yet parsed."""
+        """The bytes of a blocking query that is held during a burst, or of a request that awaits its route. Not yet parsed."""
+        self._awaits_routes = False
         self._parser: httptools.HttpRequestParser | None = None
         self._in_message = False
         """Whether a request has started to arrive, and is not complete."""
@@ -194,15 +196,26 @@ class HttpProtocol(asyncio.Protocol):
     # Bytes in
 
     def data_received(self, data: bytes) -> None:
-        """Processes received bytes. Data that resembles a blocking query may be held during a burst. A wrong guess changes only the
-        order among connections."""
+        """Processes received bytes. Data is held if it resembles a request for a route that is not loaded yet, or a blocking query
+        during a burst. A wrong guess changes only the order among connections."""
         if self._held_query:
             self._process_held()
-        if b"index=" in data and data.startswith(b"GET ") and len(data) <= MAX_HELD_BYTES and not self._in_message:
+        if (late := self.listener.table.late_request) is not None and not self._in_message and late.match(data):
+            self._held_query, self._awaits_routes = data, True
+            self.adjust_reading()
+            self.listener.spawn(self._load_routes())
+        elif b"index=" in data and data.startswith(b"GET ") and len(data) <= MAX_HELD_BYTES and not self._in_message:
             self._held_query = data
             self.listener.burst_limit.run(self._process_held)
         else:
             self._process(data)
+
+    async def _load_routes(self) -> None:
+        with suppress(RostraError):  # the lookup of the route fails in the same way, and refuses the request
+            await self.listener.table.load()
+        self._awaits_routes = False
+        self.adjust_reading()
+        self._process_held()
 
     def _process_held(self) -> None:
         data, self._held_query = self._held_query, b""
@@ -507,9 +520,10 @@ class HttpProtocol(asyncio.Protocol):
         self.adjust_reading()
 
     def adjust_reading(self) -> None:
-        """Pauses reading from the client while a request is queued, the write buffer is full, or a handler lags behind a streamed body.
-        Otherwise resumes it."""
-        pauses = bool(self._queue) or self._writable is not None or (self._receiving is not None and self._receiving.is_full)
+        """Pauses reading from the client while a request is queued or awaits its route, the write buffer is full, or a handler lags behind
+        a streamed body. Otherwise resumes it."""
+        is_full = self._writable is not None or (self._receiving is not None and self._receiving.is_full)
+        pauses = is_full or bool(self._queue) or self._awaits_routes
         if pauses != self._is_read_paused and not self.transport.is_closing():
             self._is_read_paused = pauses
             (self.transport.pause_reading if pauses else self.transport.resume_reading)()

@@ -7,14 +7,13 @@ the catalog. The ``Guard`` checks a request's token, and ``Rules`` refuses block
 
 from collections.abc import Awaitable, Mapping
 from functools import partial
-from importlib import import_module
 from typing import Final
 from urllib.parse import quote
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.common.first_use import lazy_proxy
+from rostra.common.first_use import lazy_proxy, load
 from rostra.common.listener.write_queue import WriteQueue
 from rostra.common.loop.time_slices import start_request, take_turn
 from rostra.errors import Unavailable
@@ -31,6 +30,7 @@ from rostra.gateway.server.rules import READING_METHODS, Rules
 from rostra.gateway.server.unserved import unserved_response
 from rostra.gateway.settings import GatewaySettings
 from rostra.views.access.callers import TokenPermissions
+lazy from rostra.gateway.console.pages import Console
 
 KV_PATH: Final = b"/v1/kv/"
 _KEY_PATH_PREFIXES: Final = (KV_PATH, b"/v1/kv-history/", b"/v1/operator/kv-history/")
@@ -82,12 +82,7 @@ class Router:
         self._rules = rules
         self._guard = guard
         self._console_path = settings.console.content_path.encode()
-        self._console = lazy_proxy(
-            "the web console",
-            lambda: import_module("rostra.gateway.console.pages").Console(
-                settings, rules.pages, self._get_anonymously, has_acl=guard.is_on
-            ),
-        )
+        self._console = lazy_proxy("the web console", lambda: Console(settings, rules.pages, self._get_anonymously, has_acl=guard.is_on))
 
     def head(self, method: str, url: bytes, headers: Mapping[str, str]) -> Head:
         """Parses the request target, and finds its route. Raises ``RequestRefused`` for an invalid target, or if the route cannot be
@@ -196,6 +191,7 @@ class Router:
         """Returns a response that needs neither a token nor a route. Returns None if the head's route must serve the request."""
         page: HttpResponse | StreamedResponse | None = None
         if head.raw_path == b"/" or (head.raw_path + b"/").startswith(self._console_path):
+            await load("the web console", "rostra.gateway.console.pages")
             page = await self._console.handle(head.method, head.raw_path, head.query, head.headers)
         if page is not None or head.route is not None:
             return page
@@ -213,6 +209,7 @@ class Router:
 
     async def _get_anonymously(self, path: str, query: str) -> HttpResponse | StreamedResponse | None:
         """Serves a GET without a token, for the console's initial data. Returns None if the path is not served. Raises ``RostraError``."""
+        await self._table.load()
         head = self.head("GET", f"{path}?{query}".encode("latin-1"), {})
         if head.route is None or self._rules.is_blocked(path):
             return None

@@ -24,16 +24,11 @@ if TYPE_CHECKING:
     from rostra.agent.compose.gateway import Gateway
     from rostra.agent.compose.views import Views
 
-LAZY_MODULES: Final = {
-    "": ("re2",),
-    "gateway": (
-        *(f"rostra.gateway.api.operator.{name}" for name in ("autopilot", "keyring", "links", "raft", "secrets", "snapshot")),
-        *(f"rostra.common.role_clients.{name}" for name in ("console", "snapshot")),
-        *(f"rostra.gateway.{name}" for name in ("api.acl", "api.kv.history", "console.endpoints", "console.pages", "openapi")),
-        *("rostra.xds.client", "rostra.xds.endpoints"),
-    ),
-}
-"""The modules that are normally imported at first use, by service. Those under the empty name belong to every service."""
+LAZY_MODULES: Final = (
+    "rostra.gateway.late_routes", "rostra.gateway.console.pages", "rostra.common.role_clients.snapshot", "rostra.xds.client",
+    "rostra.xds.endpoints",
+)  # fmt: skip
+"""The modules that a gateway normally loads at first use."""
 
 
 def compose(process: ProcessContext) -> Composition:
@@ -78,8 +73,8 @@ def compose(process: ProcessContext) -> Composition:
     helpers: list[Role] = [each for each in (views.own_first if views else None, dns.preloader if dns else None) if each]
     node.node.own.attach([*roles, *helpers], services.parts)
     node.node.own.dns = dns.role.lookups if dns and runs("dns") else None
-    if consensus or catalog:  # an import blocks the event loop, and Raft must not wait for one
-        import_lazy_modules(process.settings.roles.run)
+    if gateway and (consensus or catalog):  # operators need these routes between installing an upgrade and restarting the server
+        import_lazy_modules()
     public = gateway.listeners if gateway else ()
     return Composition(
         services=services,
@@ -112,7 +107,7 @@ class Composition(Struct, frozen=True, kw_only=True):
     """Removes the record of a replica after a clean stop. Never raises."""
 
 
-def import_lazy_modules(roles: Sequence[str]) -> None:
-    """Imports the ``LAZY_MODULES`` modules of these services now, rather than at first use."""
-    for module in (module for role in ("", *roles) for module in LAZY_MODULES.get(role, ())):
+def import_lazy_modules() -> None:
+    """Imports ``LAZY_MODULES`` now, rather than at first use."""
+    for module in LAZY_MODULES:
         import_module(module)

@@ -15,7 +15,6 @@ from rostra.agent.context import ProcessContext, Service, socket_ownership
 from rostra.agent.parent import PRELOADING, WORKER_VARIABLE
 from rostra.agent.tls.contexts import server_context
 from rostra.agent.upstream.datacenters import LimitedDatacenters
-from rostra.agent.workers import DnsWorkers
 from rostra.common.net.listening import UNIX
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.caller import TOKEN
@@ -33,6 +32,7 @@ from rostra.views.access.callers import EVERYBODY, TokenPermissions
 from rostra.views.access.limited_reader import LimitedReader
 from rostra.views.hub import Hub
 from rostra.views.preloader import Preloader
+lazy from rostra.agent.workers import DnsWorkers
 
 
 def build(process: ProcessContext, members: GossipClient, views: Views) -> Dns:

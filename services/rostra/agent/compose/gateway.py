@@ -10,8 +10,6 @@ Offers: NodeService and AggregatedDiscoveryService. Its gRPC port also has the p
 
 from collections.abc import Sequence
 from functools import partial
-from importlib import import_module
-from typing import Any
 
 from grpc import aio
 
@@ -49,10 +47,11 @@ from rostra.gateway.api.base.upstreams import Backends
 from rostra.gateway.role import GatewayRole
 from rostra.v1 import agent_pb2, agent_pb2_grpc, processes_pb2_grpc
 from rostra.views.access.callers import current_caller
-from rostra.views.servers import Servers
 lazy from rostra.agent.compose.consensus import Consensus
 lazy from rostra.agent.layout.without_local import build_stand_in
 lazy from rostra.common.role_clients.consensus import ConsensusClient
+lazy from rostra.common.role_clients.console import ConsoleClient
+lazy from rostra.common.role_clients.snapshot import SnapshotClient
 lazy from rostra.gateway.grpc_port.port import GrpcBackends, build_port
 lazy from rostra.gateway.grpc_port.replica_servicer import NO_AGENT, ReplicaAgent
 lazy from rostra.local.control_servicer import ControlServicer
@@ -135,8 +134,8 @@ def build_http(
         links=LinkClient(servers),
         sessions=SessionClient(servers),
         queries=views.queries,
-        console=_lazy_client("console", "ConsoleClient", servers),
-        snapshots=_lazy_client("snapshot", "SnapshotClient", servers),
+        console=lazy_proxy("the web console", lambda: ConsoleClient(servers)),
+        snapshots=lazy_proxy("backups", lambda: SnapshotClient(servers)),
         acl=AccessClient(servers) if process.tokens is not None else None,
         server_roles=partial(ServerRoles(identity, control.node.listed).fetch, wiring.connector),
         election=Elections(process).survey,
@@ -203,7 +202,3 @@ def _raft_source(process: ProcessContext, views: Views, consensus: Consensus | N
         direct, held = ConsensusClient(wiring.channel("consensus")), ConsensusClient(wiring.held("consensus"))
         return RaftByConsensus(direct, views.hub, held, by_gossip)
     return by_gossip
-
-
-def _lazy_client(module: str, name: str, servers: Servers) -> Any:
-    return lazy_proxy(name, lambda: getattr(import_module(f"rostra.common.role_clients.{module}"), name)(servers))

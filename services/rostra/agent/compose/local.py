@@ -44,7 +44,6 @@ lazy from rostra.local.sources.container_endpoints import Rules
 lazy from rostra.local.sources.containers import Containers
 lazy from rostra.local.sources.feed import Source
 lazy from rostra.local.sources.pods import Pods
-lazy from rostra.views.hub import Hub
 
 
 def build(process: ProcessContext, members: GossipClient, views: Views, control: Control) -> Service[LocalRole]:
@@ -67,7 +66,7 @@ def build(process: ProcessContext, members: GossipClient, views: Views, control:
         population=hub.population,
         has_left=lambda: control.is_leaving,
         on_service_change=count_change,
-        before_sync=partial(_wait_until_writable, process, hub) if process.identity.server else None,
+        before_sync=partial(wait_until_writable, process, hub) if process.identity.server else None,
         before_repair=None
         if process.wiring.is_here("gossip")
         else partial(wait_while_replaced, process.wiring.channel("gossip"), control.node.own.describe(), lambda: hub.is_on_fallback),
@@ -87,10 +86,6 @@ def build(process: ProcessContext, members: GossipClient, views: Views, control:
     handlers.add(add_AgentServiceServicer_to_server, role.servicer)
     handlers.add(add_EventServiceServicer_to_server, role.event_servicer)
     return Service(role=role, parts=(hint, role), handlers=handlers, measures={"unsynced": role.lag}, hint=hint)
-
-
-async def _wait_until_writable(process: ProcessContext, hub: Hub) -> None:
-    await wait_until_writable(process, hub)
 
 
 def build_watches(

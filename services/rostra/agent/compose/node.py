@@ -21,6 +21,7 @@ from rostra.agent.node.sole_roles import adopt_node_id
 from rostra.agent.parent import WORKER_VARIABLE
 from rostra.agent.process import Role
 from rostra.agent.vitals import Measure, Vitals
+from rostra.common.first_use import load
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.targets import UNIX
@@ -106,6 +107,7 @@ def _build_relay(process: ProcessContext, own: OwnProcess, members: GossipClient
 
 
 async def _has_services(process: ProcessContext, has_sign_of_local: bool) -> bool:
+    await load("the check for services of this node", "rostra.agent.layout.node_services")
     return await has_services(process, needs_proof=not has_sign_of_local)
 
 

@@ -15,11 +15,11 @@ from rostra.common.part import Part
 from rostra.common.role_clients.calls import response_of
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.rpc.health import is_only_busy
+from rostra.consensus.service.stalls import CATALOG_LINK
 from rostra.errors import RostraError
 from rostra.v1.catalog_stream_pb2 import GetBarrierRequest
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
 lazy from rostra.consensus.service.engine import Engine
-lazy from rostra.consensus.service.stalls import CATALOG_LINK
 
 CHECK_INTERVAL_S: Final = 1.0
 RESPONSE_TIMEOUT_S: Final = 2.0

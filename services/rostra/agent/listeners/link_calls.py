@@ -7,17 +7,24 @@ marks only from a server.
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing
+from functools import cache
 from typing import Any
 
 import grpc
 
+from rostra.agent.context import ProcessContext
 from rostra.common.listener.forward import forward
 from rostra.common.listener.link_rules import LINK_METHODS
+from rostra.common.listener.rate_limited_methods import with_rates
 from rostra.common.rpc.caller import LINK, LINK_KEY, LinkMark
 from rostra.common.rpc.channels import TokenChannel
 from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.hold_time import call_limit_s
 from rostra.common.rpc.wrapping import behaviour_of, refuse, with_behaviour
 from rostra.errors import PermissionDenied
+
+type LinkMethods = Callable[[], Handlers] | None
+"""A function that returns the methods that the catalog serves to linked clusters, or None if the catalog is in another process."""
 
 
 def forwarding_marks(channel: grpc.aio.Channel, limit_s: float) -> Handlers:
@@ -64,3 +71,26 @@ class _MarkingChannel(TokenChannel):
             return method(*request, metadata=((LINK_KEY, f"{mark.member} {mark.key}"),), **options)
 
         return call
+
+
+def for_links(process: ProcessContext, link_methods: LinkMethods) -> Handlers:
+    """Returns the methods that the server port serves to linked clusters."""
+    if link_methods is not None:
+        methods = link_methods()
+    else:
+        methods = forwarding_marks(process.wiring.channel("catalog"), call_limit_s(process.settings.server.rpc_hold_timeout_s))
+    return with_rates(methods, process.rates, for_clients=False)
+
+
+def for_marks(
+    process: ProcessContext,
+    link_methods: Callable[[], Handlers],
+    may_mark: Callable[[Any], bool],
+    guard: Callable[[Handlers], Handlers] = lambda methods: methods,
+) -> Callable[[], Handlers]:
+    """Returns a function that builds a role listener's methods for forwarded link calls at first use."""
+
+    def build() -> Handlers:
+        return guard(accepting_marks(with_rates(link_methods(), process.rates, for_clients=False), may_mark))
+
+    return cache(build)

@@ -11,7 +11,7 @@ meant for another one are refused.
 """
 
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import cache, partial
 from typing import Any, Final
 
@@ -39,7 +39,7 @@ from rostra.config.roles import CLIENT_ROLES
 from rostra.config.values import ALL_ROLES
 lazy from rostra.agent.listeners.authorizer import ListenerAuthorizer
 lazy from rostra.agent.listeners.dev_port import dev_port_methods
-lazy from rostra.agent.listeners.link_calls import accepting_marks, forwarding_marks
+lazy from rostra.agent.listeners.link_calls import LinkMethods, for_links, for_marks
 lazy from rostra.agent.listeners.member_check import MemberCheck
 lazy from rostra.agent.listeners.operators_servicer import OperatorsByCatalog
 lazy from rostra.agent.node.metrics_port import MetricsPort
@@ -61,8 +61,6 @@ ROLE_API: Final = "role API"
 ADVICE: Final = "use tls.internal_rpc with verify_incoming and verify_server_hostname"
 ROLE_KEEPALIVE_S: Final = (DEAD_PEER_TIMEOUT_S, DEAD_PEER_TIMEOUT_S)
 """Keepalive for the role listener of consensus. A catalog that has moved cannot attach until the stream from its old host has closed."""
-type LinkMethods = Callable[[], Handlers] | None
-"""A function that returns the methods that the catalog serves to linked clusters, or None if the catalog is in another process."""
 
 
 def build_listeners(
@@ -86,7 +84,7 @@ def build_listeners(
         yield from _tcp_listeners(process, control, readiness, consensus, catalog, hub, link_methods, recipient)
     if process.directory is not None:
         sockets = [process.directory.socket(role) for role in roles.run]
-        marked = _for_marks(process, link_methods, lambda context: True)  # the file mode protects the sockets
+        marked = link_methods and for_marks(process, link_methods, lambda context: True)  # the file mode protects the sockets
         yield GrpcListener(
             ROLE_API, sockets, _for_agents(process, process.wiring.handlers), readiness, recipient=recipient, link_handlers=marked
         )
@@ -123,7 +121,7 @@ def _tcp_listeners(
         address = host_port(host_for_agents(settings.addresses.bind, settings, identity), settings.ports.server)
         served = _for_agents(process, _server_port(process, control, consensus.role, names, authorizer))
         if members is not None:
-            served = members.guard(served, ListenerKind.SERVER_PORT, cache(partial(_for_links, process, link_methods)))
+            served = members.guard(served, ListenerKind.SERVER_PORT, cache(partial(for_links, process, link_methods)))
         server = Recipient(identity, ("gossip", "consensus", "catalog"), cluster=recipient.cluster)
         yield GrpcListener(
             ListenerKind.SERVER_PORT.value,
@@ -150,7 +148,7 @@ def _tcp_listeners(
             limits=limits("grpc_addr" if address == roles.grpc_addr else "dev"),
             keepalive_s=ROLE_KEEPALIVE_S if consensus else KEEPALIVE_S,
             recipient=recipient,
-            link_handlers=_for_marks(process, link_methods, partial(_may_mark, process, names), guard) if guard else None,
+            link_handlers=for_marks(process, link_methods, partial(_may_mark, process, names), guard) if guard and link_methods else None,
         )
 
 
@@ -221,31 +219,6 @@ def _role_listener_on_tcp(process: ProcessContext, names: PeerNames, authorizer:
             extra={"address": address, "advice": ADVICE},
         )
     return guarded(process.wiring.handlers, ListenerKind.ROLE_PORT, Authorizers(standing, authorizer))
-
-
-def _for_links(process: ProcessContext, link_methods: LinkMethods) -> Handlers:
-    """Returns the methods that the server port serves to linked clusters."""
-    if link_methods is not None:
-        methods = link_methods()
-    else:
-        methods = forwarding_marks(process.wiring.channel("catalog"), call_limit_s(process.settings.server.rpc_hold_timeout_s))
-    return with_rates(methods, process.rates, for_clients=False)
-
-
-def _for_marks(
-    process: ProcessContext,
-    link_methods: LinkMethods,
-    may_mark: Callable[[Any], bool],
-    guard: Callable[[Handlers], Handlers] = lambda methods: methods,
-) -> LinkMethods:
-    """Returns a function that builds a role listener's methods for forwarded link calls at first use, or None without a catalog."""
-    if link_methods is None:
-        return None
-
-    def build() -> Handlers:
-        return guard(accepting_marks(with_rates(link_methods(), process.rates, for_clients=False), may_mark))
-
-    return cache(build)
 
 
 def _may_mark(process: ProcessContext, names: PeerNames, context: Any) -> bool:

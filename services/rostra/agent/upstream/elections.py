@@ -11,6 +11,7 @@ from typing import Final
 from grpc import aio
 
 from rostra.agent.context import ProcessContext
+from rostra.common.first_use import load
 from rostra.common.model.election import Election, Voter
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.servers import server_address
@@ -81,6 +82,9 @@ class Elections:
         """
         settings, known = self._process.settings, {(each.address, each.port) for each in alive}
         entries = [each for each in dict.fromkeys((*settings.join.start_join, *settings.join.retry_join)) if not isinstance(each, LookUp)]
+
+        if entries:
+            await load("the lookup of join addresses", "rostra.gossip.joining")
 
         async def is_unjoined(entry: str) -> bool:
             with suppress(TimeoutError):

@@ -35,6 +35,7 @@ from rostra.catalog.serving.servicer import Servicer
 from rostra.catalog.store.access_tables import SINGLETON_KEY, member_name
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
+from rostra.common.first_use import load
 from rostra.common.model.access import ANONYMOUS_TOKEN, RESERVED, Token
 from rostra.common.model.access_rules import is_uuid
 from rostra.common.model.admission import ClusterSecrets
@@ -130,6 +131,7 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
             return await self._forward_to_leader("ChangeBackupKey", request, context)
         with self._audit.record(Change("rotate", "backup key"), request.header.request_id) as recording:
             caller.require(Resource.ACL, Level.WRITE)  # the holder of the key can read all secrets
+            await load("the encryption of backups", "rostra.common.backup.seal")
             await self._require_secrets()[0].followers()  # without gossip, the settings of the servers are unknown
             while True:
                 keeper, old = self._require_secrets()

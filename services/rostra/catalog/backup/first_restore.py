@@ -19,6 +19,7 @@ from rostra.catalog.store.access_tables import SINGLETON_KEY
 from rostra.common.backup.records import RestoreProgress
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.files.durable import changing_directory
+from rostra.common.first_use import load
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.errors import BadRequest, RostraError
@@ -66,6 +67,7 @@ class FirstRestore:
         log.info("initial restore complete")
 
     async def _restore(self) -> None:
+        await load("the restore of backups", "rostra.catalog.backup.restore_upload")
         parts, driver = self._parts, self._parts.driver
         await parts.reads.wait_until_fresh(Consistency.DEFAULT)
         # The token in admin.env must be created first, because restoring the file disables the ACL bootstrap.

@@ -20,6 +20,7 @@ from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
 from rostra.common.access.levels import Level, Resource
 from rostra.common.backup.records import Restored
+from rostra.common.first_use import load
 from rostra.common.model.authors import client_author
 from rostra.common.model.commands import revived_in
 from rostra.common.model.consistency import Consistency
@@ -54,6 +55,7 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
         self, request: snapshot_pb2.SaveSnapshotRequest, context: Any
     ) -> AsyncIterator[snapshot_pb2.SaveSnapshotResponse]:
         consistency = consistency_from_proto(request.consistency)
+        await load("backups", "rostra.catalog.backup.backup", "rostra.common.backup.seal")
         await self._reads.wait(consistency, timeout_s(request.header))
         (await self._reads.caller(request.header, consistency)).require(Resource.ACL, Level.WRITE)  # a backup has all secrets
         recipient, cluster_secrets = self._sealing(may_seal=request.may_seal)
@@ -92,6 +94,7 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
                 async for response in responses:
                     yield response
             return
+        await load("the restore of backups", "rostra.catalog.backup.restore_upload")
         with self._audit.record(Change("restore", "backup"), first.header.request_id) as recording:
             caller = await self._reads.caller(first.header)
             caller.require(Resource.ACL, Level.WRITE)

@@ -12,10 +12,10 @@ import contextlib
 import enum
 import math
 import random
+import statistics
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, Protocol
-lazy import statistics
 
 from grpc import aio
 

@@ -3,7 +3,6 @@
 The image's ``rostra`` and ``consul`` executables also start here, so overriding the entry point skips no configuration.
 """
 
-import gc
 import importlib
 import os
 import sys
@@ -18,7 +17,6 @@ from rostra.cli.flags import HELP_FLAGS
 from rostra.cli.main import COMMANDS, MISSING, SERVERS
 from rostra.cli.output import print_error
 from rostra.errors import RostraError
-lazy from rostra.agent.signals import hold_signals
 lazy from rostra.cli.image.configuration import with_conventions
 lazy from rostra.cli.image.init import fork_init
 lazy from rostra.cli.processes.node_control import VERBS
@@ -82,9 +80,7 @@ def _run_server(command: str, flags: Sequence[str]) -> int:
     if os.environ.pop("CONSUL_ALLOW_PRIVILEGED_PORTS", None) is not None:
         _restart_with_low_ports()
     if command != "up":
-        # installs the signal handlers for startup
-        hold_signals()
-        gc.set_threshold(entry.STARTUP_GC_THRESHOLD)
+        entry.prepare_server()
         importlib.import_module("rostra.agent.main")  # It configures libraries before their first import.
     with ExitStack() as stack:
         sys.argv[2:] = with_conventions(command, flags, os.environ, stack)

@@ -10,11 +10,11 @@ The error texts start like Consul's, because clients compare them: ``Failed to p
 - ``key { policy = "write" }``, a block without a name, grants nothing. In Consul it grants write on the key "policy".
 """
 
+import difflib
 import json
 import re
 from collections.abc import Iterator
 from typing import Final, NoReturn
-lazy import difflib
 
 from msgspec import Struct
 

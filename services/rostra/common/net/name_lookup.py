@@ -1,6 +1,7 @@
 """Resolves names with the operating system's resolver, so that a lookup that hangs delays neither other names nor the process's exit."""
 
 import asyncio
+import codecs
 import socket
 import threading
 from collections.abc import Callable, Hashable
@@ -48,6 +49,7 @@ class NameLookup:
 
 def use_name_lookup(loop: asyncio.AbstractEventLoop) -> None:
     """Makes the loop resolve names with ``NameLookup``. uvloop uses a small thread pool, and waits for it when it closes."""
+    codecs.lookup("idna")  # uvloop and ssl encode host names on the event loop, which would load this codec there
     for_names, for_addresses = NameLookup().getaddrinfo, loop.getaddrinfo
 
     async def getaddrinfo(host: str, port: int | None, **options: int) -> list[Any]:

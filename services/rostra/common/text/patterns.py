@@ -10,10 +10,8 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import Any, Final
 
+import re2
 from msgspec import Struct
-
-from rostra.common.first_use import first_use
-from rostra.errors import Unavailable
 
 MAX_LENGTH: Final = 512
 MAX_MEMORY: Final = 256 * 1024
@@ -80,11 +78,6 @@ def compile_pattern(pattern: str, *, ignore_case: bool = False, has_groups: bool
     least_size = _UNICODE_CLASS_SIZE * re.findall(r"\\.", pattern.lower(), re.DOTALL).count("\\p")
     if least_size > MAX_SIZE:
         raise PatternError("the pattern is too large")
-    try:
-        with first_use("regular expressions"):
-            import re2
-    except Unavailable as error:
-        raise PatternError(str(error)) from None
     options = re2.Options()
     options.max_mem, options.log_errors = MAX_MEMORY, False
     options.case_sensitive, options.never_capture = not ignore_case, not has_groups

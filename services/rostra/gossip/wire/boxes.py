@@ -21,7 +21,7 @@ _BLOCK_BYTES: Final = 16
 
 def encrypt_box(key: bytes, plaintext: bytes, associated: bytes, nonce: bytes) -> bytes:
     """Encrypts to a box of version 1. A nonce must never be used twice with the same key: pass fresh random bytes of the system."""
-    return b"\x01" + nonce + _cipher(key).encrypt(nonce, plaintext, associated)
+    return b"\x01" + nonce + cipher_of(key).encrypt(nonce, plaintext, associated)
 
 
 def decrypt_box(keys: Sequence[bytes], box: bytes, associated: bytes) -> bytes:
@@ -33,7 +33,7 @@ def decrypt_box(keys: Sequence[bytes], box: bytes, associated: bytes) -> bytes:
         raise WireError(Reason.NOT_ENCRYPTED, "unknown encryption version")
     for key in keys:
         try:
-            plaintext = _cipher(key).decrypt(nonce, ciphertext, associated)
+            plaintext = cipher_of(key).decrypt(nonce, ciphertext, associated)
         except InvalidTag:
             continue
         return plaintext if version else _without_padding(plaintext)
@@ -41,7 +41,8 @@ def decrypt_box(keys: Sequence[bytes], box: bytes, associated: bytes) -> bytes:
 
 
 @functools.lru_cache(maxsize=64)
-def _cipher(key: bytes) -> AESGCM:
+def cipher_of(key: bytes) -> AESGCM:
+    """Returns the cipher for a key. The first call loads the library, which a pool without encryption does not need."""
     return AESGCM(key)
 
 

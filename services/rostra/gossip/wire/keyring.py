@@ -5,7 +5,7 @@ import binascii
 from collections.abc import Sequence
 
 from rostra.errors import BadRequest
-from rostra.gossip.wire.boxes import KEY_SIZES
+from rostra.gossip.wire.boxes import KEY_SIZES, cipher_of
 
 
 class Keyring:
@@ -20,6 +20,7 @@ class Keyring:
         self._keys: list[bytes] = []
         for key in keys:
             self.install(key)
+        cipher_of(keys[0])  # loads the library during the start, not for the first packet
 
     @property
     def keys(self) -> tuple[bytes, ...]:

@@ -13,7 +13,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.common.first_use import first_use
+from rostra.common.first_use import first_use, load
 from rostra.common.listener.rates import Operation
 from rostra.common.model.topics import TopicKind
 from rostra.gateway.api.base.permissions import Requirement
@@ -148,13 +148,22 @@ class Route(Struct, frozen=True):
         return self.path.partition("}")[2]
 
 
+class LateRoutes(Struct, frozen=True):
+    """Routes whose modules are loaded at the first request for ``/``, or for a path with one of the ``prefixes``."""
+
+    prefixes: tuple[str, ...]
+    modules: tuple[str, ...]
+    build: Callable[[], Iterable[Route]]
+
+
 class Table:
     """The routing table. It starts empty and is filled later, because some endpoints describe the table that contains them."""
 
     def __init__(self) -> None:
-        self._groups: list[list[Route]] = []
-        self._lazy_groups: dict[str, tuple[list[Route], Callable[[], Iterable[Route]]]] = {}
-        """The route groups that are not loaded yet, each with its loader, by the pattern of their paths."""
+        self._routes: list[Route] = []
+        self._late: LateRoutes | None = None
+        self.late_request: re.Pattern[bytes] | None = None
+        """Matches the start of a request for a route that is not loaded yet. None once all are."""
         self.by_path: dict[str, dict[str, Route]] = {}
         """The routes without a suffix, by prefix and method."""
         self._by_suffix: dict[str, dict[str, dict[str, Route]]] = {}
@@ -163,28 +172,28 @@ class Table:
     @property
     def routes(self) -> list[Route]:
         """All routes, in the order of their addition. Raises ``Unavailable`` if some cannot be loaded."""
-        for paths in tuple(self._lazy_groups):
-            self._load(paths)
-        return [route for group in self._groups for route in group]
+        self._add_late()
+        return list(self._routes)
+
+    def add_lazily(self, late: LateRoutes) -> None:
+        self._late = late
+        self.late_request = re.compile(f"[A-Z]+ (?:/[ ?]|{'|'.join(map(re.escape, late.prefixes))})".encode())
+
+    async def load(self) -> None:
+        """Loads the late routes without blocking the event loop, as their first lookup would. Raises ``Unavailable``."""
+        if self._late is not None:
+            await load("this API endpoint", *self._late.modules)
+            self._add_late()
+
+    def _add_late(self) -> None:
+        if self._late is not None:
+            with first_use("this API endpoint"):
+                self.add(list(self._late.build()))
+            self._late = self.late_request = None
 
     def add(self, routes: Iterable[Route]) -> None:
-        self._groups.append([])
-        self._fill(self._groups[-1], routes)
-
-    def add_lazily(self, paths: str, load: Callable[[], Iterable[Route]]) -> None:
-        """Adds routes lazily: calls ``load`` on the first lookup of a path whose start matches the pattern ``paths``."""
-        self._groups.append([])
-        self._lazy_groups[paths] = self._groups[-1], load
-
-    def _load(self, paths: str) -> None:
-        group, load = self._lazy_groups[paths]
-        with first_use("this API endpoint"):
-            self._fill(group, load())
-        del self._lazy_groups[paths]
-
-    def _fill(self, group: list[Route], routes: Iterable[Route]) -> None:
         for route in map(_completed, routes):
-            group.append(route)
+            self._routes.append(route)
             if route.suffix:
                 self._by_suffix.setdefault(route.prefix, {}).setdefault(route.suffix, {})[route.method] = route
             else:
@@ -212,10 +221,9 @@ class Table:
             if prefix in self.by_path:
                 return prefix, self._methods(prefix, path) if prefix in self._by_suffix else self.by_path[prefix]
             end = path.rfind("/", 0, end)
-        for paths in self._lazy_groups:
-            if re.match(paths, path):
-                self._load(paths)
-                return self.find(path)
+        if self._late is not None and (path == "/" or path.startswith(self._late.prefixes)):
+            self._add_late()
+            return self.find(path)
         return None
 
 
