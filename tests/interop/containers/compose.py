@@ -8,7 +8,7 @@ from typing import Any
 
 from tests.support.waiting import eventually
 
-from ..stack.isolation import Arguments, in_namespaces
+from ..stack.isolation import in_namespaces
 from . import image
 from .docker import require_docker
 from .podman import ENCLOSE, LIMIT_S, Machine, machines
@@ -76,5 +76,5 @@ def servers_of(found: dict[str, str]) -> set[str]:
     return {address for name, address in found.items() if name.startswith("server-")} or {"127.0.0.1"}
 
 
-def with_image(test: Callable[Arguments, None]) -> Callable[Arguments, None]:
+def with_image[**Arguments](test: Callable[Arguments, None]) -> Callable[Arguments, None]:
     return in_namespaces(test, lambda: (require_docker(), image.archive()), ENCLOSE)

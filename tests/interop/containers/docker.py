@@ -14,7 +14,7 @@ import pytest
 from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
-from ..stack.isolation import Arguments, in_namespaces
+from ..stack.isolation import in_namespaces
 from .podman import ENCLOSE, HERE, LIMIT_S, Machine, require_podman
 
 UNPACKED: Final = Path(os.environ.get("ROSTRA_DOCKER") or Path.home() / ".cache" / "rostra-docker")
@@ -26,7 +26,7 @@ CONTAINERD: Final = """
 """``opt`` would write to ``/opt``, and ``aufs`` would load a module of the kernel."""
 
 
-def with_docker(test: Callable[Arguments, None]) -> Callable[Arguments, None]:
+def with_docker[**Arguments](test: Callable[Arguments, None]) -> Callable[Arguments, None]:
     return in_namespaces(test, require_docker, ENCLOSE)
 
 

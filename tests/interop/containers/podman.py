@@ -25,7 +25,7 @@ import pytest
 from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
-from ..stack.isolation import FIRST_PROCESS, NAMESPACES, Arguments, in_namespaces, own_directory, require_namespaces
+from ..stack.isolation import FIRST_PROCESS, NAMESPACES, in_namespaces, own_directory, require_namespaces
 
 HERE: Final = Path(__file__).parent
 ENCLOSE: Final = (str(HERE / "enclose"),)
@@ -40,7 +40,7 @@ KERNEL_FEATURES: Final = "iptables -t nat -N tried && cd /run && mkdir a b c && 
 """Fails where the machine refuses what published ports and images need."""
 
 
-def with_podman(test: Callable[Arguments, None]) -> Callable[Arguments, None]:
+def with_podman[**Arguments](test: Callable[Arguments, None]) -> Callable[Arguments, None]:
     """Decorates a test that uses ``machines``. Its fixtures also run outside of the namespaces, so they must not start anything."""
     return in_namespaces(test, require_podman, ENCLOSE)
 

@@ -14,7 +14,7 @@ from tests.process.deploy.previous import RELEASES
 from tests.support.lock import not_locked
 from tests.support.waiting import eventually
 
-from ..stack.isolation import ROOT, Arguments, in_namespaces
+from ..stack.isolation import ROOT, in_namespaces
 from . import image
 from .compose import AGENTS, addresses, agents, curl, machine_with, servers_in_dns, servers_of, up
 from .podman import COMPOSE, ENCLOSE, LIMIT_S, require_podman
@@ -22,7 +22,7 @@ from .podman import COMPOSE, ENCLOSE, LIMIT_S, require_podman
 pytestmark = pytest.mark.timeout(900)
 
 
-def with_image(test: Callable[Arguments, None]) -> Callable[Arguments, None]:
+def with_image[**Arguments](test: Callable[Arguments, None]) -> Callable[Arguments, None]:
     return in_namespaces(test, lambda: (require_podman(), image.archive()), ENCLOSE)
 
 
