@@ -1,18 +1,60 @@
-"""Prints the libraries installed in a directory, with the names and texts of their licences: ``licenses.py DIR``."""
+"""Prints the software that the package bundles, with the names and texts of its licences: ``licenses.py SITE_PACKAGES CONDA_PREFIX``."""
 
+import json
 import re
 import sys
+from collections.abc import Iterator
+from dataclasses import dataclass
 from importlib.metadata import Distribution, distributions
+from pathlib import Path
 from typing import Final
 
 LEGAL_FILE: Final = re.compile(r"\.dist-info/(licen[cs]e|copying|notice)", re.IGNORECASE)
 
 
-def report(folder: str) -> str:
-    libraries = sorted((found for found in distributions(path=[folder]) if found.name != "rostra"), key=lambda found: found.name.lower())
-    rows = [f"{library.name:42} {library.version:18} {license_name(library)}" for library in libraries]
-    texts = [text for library in libraries for text in license_texts(library)]
-    return "\n".join(["The libraries in rostra's Debian package, with the licences that their metadata states.", "", *rows, "", *texts])
+@dataclass(frozen=True)
+class Component:
+    name: str
+    version: str
+    license: str
+    texts: dict[str, str]
+    """The texts of its licences, by file name."""
+
+
+def report(site_packages: str, conda_prefix: str) -> str:
+    groups = {
+        "The interpreter in rostra's Debian package and its C libraries, from conda-forge:": list(conda_packages(conda_prefix)),
+        "The Python libraries, with the licences that their metadata states:": list(python_libraries(site_packages)),
+    }
+    lines, texts = [], []
+    for title, components in groups.items():
+        lines += [title, ""]
+        for component in sorted(components, key=lambda each: each.name.lower()):
+            if not component.license:
+                sys.exit(f"{component.name} does not declare its licence")
+            if not component.texts:
+                sys.exit(f"{component.name} does not include the text of its licence")
+            lines.append(f"{component.name:42} {component.version:18} {component.license}")
+            texts += [f"==> {name} <==\n\n{text}" for name, text in sorted(component.texts.items())]
+        lines.append("")
+    return "\n".join(lines + texts)
+
+
+def conda_packages(prefix: str) -> Iterator[Component]:
+    for record in Path(prefix).glob("conda-meta/*.json"):
+        package = json.loads(record.read_text())
+        if package["name"] == "pip":  # micromamba adds it to every Python, and the build removes it
+            continue
+        directory = Path(package["extracted_package_dir"], "info/licenses")
+        texts = {f"{record.stem}/{file.relative_to(directory)}": file.read_text() for file in directory.rglob("*") if file.is_file()}
+        yield Component(package["name"], package["version"], package.get("license", ""), texts)
+
+
+def python_libraries(site_packages: str) -> Iterator[Component]:
+    for library in distributions(path=[site_packages]):
+        if library.name != "rostra":
+            texts = {str(file): file.read_text() for file in library.files or () if LEGAL_FILE.search(str(file))}
+            yield Component(library.name, library.version, license_name(library), texts)
 
 
 def license_name(library: Distribution) -> str:
@@ -22,15 +64,8 @@ def license_name(library: Distribution) -> str:
         name = ", ".join(names)
         if name not in ("", "UNKNOWN") and "\n" not in name:  # some libraries put the whole text into the field
             return name
-    sys.exit(f"{library.name} does not declare its licence")
-
-
-def license_texts(library: Distribution) -> list[str]:
-    files = sorted(file for file in library.files or () if LEGAL_FILE.search(str(file)))
-    if not files:
-        sys.exit(f"{library.name} does not include the text of its licence")
-    return [f"==> {file} <==\n\n{file.read_text()}" for file in files]
+    return ""
 
 
 if __name__ == "__main__":
-    print(report(sys.argv[1]))
+    print(report(*sys.argv[1:]))

@@ -3,6 +3,7 @@
 import platform
 import subprocess
 import tempfile
+import zlib
 from collections.abc import Generator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -17,7 +18,7 @@ from tests.support.waiting import eventually
 from ..interop.containers.image import cached
 
 BOOT: Final = ("unshare", "--net", "--mount", "--uts", "--ipc", "--pid", "--fork", "--kill-child", Path(__file__).with_name("boot"))
-PACKAGES: Final = "systemd,systemd-sysv,dbus,python3,curl,bind9-dnsutils,iproute2,needrestart,postgresql"
+PACKAGES: Final = "systemd,systemd-sysv,dbus,python3,ca-certificates,curl,bind9-dnsutils,iproute2,needrestart,postgresql"
 ENVIRONMENT: Final = {"PATH": "/usr/sbin:/usr/bin", "HOME": "/root", "DEBIAN_FRONTEND": "noninteractive"}
 
 
@@ -44,7 +45,7 @@ def debian() -> Path:
     def make(target: Path) -> None:
         subprocess.run(["unshare", "--mount", "debootstrap", "--variant=minbase", f"--include={PACKAGES}", suite, target], check=True)
 
-    return cached(f"server-{suite}", make)
+    return cached(f"server-{suite}-{zlib.crc32(PACKAGES.encode()):x}", make)
 
 
 @contextmanager

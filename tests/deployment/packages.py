@@ -16,6 +16,12 @@ IMAGE: Final = "registry.example:5000/rostra"
 HELM: Final = BINARIES / "helm"
 ADMIN: Final = ". secrets/admin.env; "
 CURL: Final = ADMIN + 'curl -fsS -H "X-Consul-Token: $CONSUL_HTTP_TOKEN" '
+START_HTTPS_SERVER: Final = """
+    openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost -addext subjectAltName=DNS:localhost \\
+      -keyout /root/web.key -out /root/web.crt
+    systemd-run --unit=https openssl s_server -www -accept 127.0.0.1:8443 -key /root/web.key -cert /root/web.crt
+"""
+"""Serves ``https://localhost:8443`` with the self-signed certificate ``/root/web.crt``."""
 
 
 def chart_values(release: Path) -> Any:

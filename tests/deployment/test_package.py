@@ -21,13 +21,24 @@ from tests.support.waiting import Stopwatch, eventually
 
 from ..interop.stack.isolation import ROOT, in_namespaces, own_directory
 from .machines import Machine, booted, debian, link
-from .packages import ADMIN, CURL, package, wait_until_serving
+from .packages import ADMIN, CURL, START_HTTPS_SERVER, package, wait_until_serving
 
 pytestmark = pytest.mark.timeout(3600)
 
 NEXT: Final = "99.0.0"
 DIG: Final = "dig @127.0.0.1 -p 8600 +short "
 UPGRADE: Final = "dpkg --install next.deb; needrestart -r a -l"
+PYTHON: Final = "/opt/rostra/bin/python"
+STANDALONE: Final = """
+server = true
+bootstrap = true
+bind_addr = "127.0.0.1"
+enable_local_script_checks = true
+checks = [
+  { name = "env", args = ["env"], interval = "1s" },
+  { name = "https", http = "https://localhost:8443", interval = "1s" },
+]
+"""
 CLIENT_ROLES: Final = ("rostra@gossip", "rostra@local", "rostra@dns", "rostra@gateway")
 SERVER_ROLES: Final = (*CLIENT_ROLES, "rostra@consensus", "rostra@catalog")
 
@@ -41,12 +52,29 @@ def test_a_release_has_every_file_with_its_checksum(release: Path) -> None:
 
 
 def test_every_bundled_library_is_listed_with_a_licence(release: Path) -> None:
-    rows = (release / "LICENSES.txt").read_text().split("\n\n")[1]
+    rows = (release / "LICENSES.txt").read_text().split("\n\n")[3]
     listed = re.findall(r"(?m)^(\S+) +(\S+) +\S", rows)
     contents = subprocess.check_output(["dpkg-deb", "--contents", package(release)], text=True)
     bundled = re.findall(r"(?m)site-packages/(?!rostra-)(\w+)-(\S+)\.dist-info/$", contents)
     assert (len(listed), not_locked(listed), not_locked(bundled)) == (len(bundled), [], [])
     assert {"grpcio", "botocore", "PyYAML", "opentelemetry-sdk"} <= dict(listed).keys()
+
+
+def test_the_interpreter_and_its_libraries_are_the_pinned_ones_with_their_licences(release: Path) -> None:
+    pins = dict(re.findall(r"(?m)^(\w+)=([^=]+)=", (ROOT / "deploy/debian/interpreter.txt").read_text()))
+    licences = (release / "LICENSES.txt").read_text()
+    assert dict(re.findall(r"(?m)^(\S+) +(\S+) +\S", licences.split("\n\n")[1])) == pins
+    assert [name for name, version in pins.items() if f"\n==> {name}-{version}-" not in licences] == []
+    assert pins["python"].rpartition(".")[0] == (ROOT / ".python-version").read_text().strip()
+    contents = subprocess.check_output(["dpkg-deb", "--contents", package(release)], text=True)
+    assert re.findall(r"/opt/rostra/lib/(\w+)\.so", contents) == ["libcrypto", "libexpat", "libmpdec", "libssl"]
+
+
+def test_no_file_names_a_directory_of_the_build(release: Path, tmp_path: Path) -> None:
+    subprocess.run(["dpkg-deb", "--raw-extract", package(release), tmp_path / "files"], check=True)
+    patterns = (r"/tmp\.[[:alnum:]]{10}/", "/debian/rostra/", "mamba/pkgs", f"{re.escape(str(ROOT))}/")
+    found = subprocess.run(["grep", "-rlE", "|".join(patterns), "files"], cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert (found.stdout, found.returncode) == ("", 1)
 
 
 def test_lintian_finds_no_unexplained_error(release: Path) -> None:
@@ -112,6 +140,9 @@ def test_the_package_from_installation_to_purge(release: Path) -> None:
             an_installation_by_pip_is_not_overwritten,
             installing_needs_no_network_and_starts_nothing,
             the_program_is_compiled_and_ignores_other_packages,
+            the_interpreter_needs_no_other_python_and_works_for_every_user,
+            openssl_reads_the_settings_of_the_system,
+            checks_trust_the_cas_of_the_system_and_inherit_only_the_variables_of_the_unit,
             a_new_cluster_gives_the_answers_of_the_tutorial,
             an_upgrade_does_not_restart_a_server,
             an_upgrade_and_a_restart_keep_the_lock_of_a_client,
@@ -152,7 +183,7 @@ def installing_needs_no_network_and_starts_nothing(cluster: Cluster) -> None:
 
 
 def the_program_is_compiled_and_ignores_other_packages(cluster: Cluster) -> None:
-    assert "Compiling" not in cluster.client.run("/opt/rostra/bin/python -m compileall /opt/rostra/lib")
+    assert "Compiling" not in cluster.client.run(f"{PYTHON} -m compileall /opt/rostra/lib")
     said = cluster.client.run("""
         export PYTHONPATH=$(python3 -m site --user-site)
         mkdir -p $PYTHONPATH; echo 'raise SystemExit(1)' | tee $PYTHONPATH/{rostra,usercustomize}.py
@@ -160,6 +191,61 @@ def the_program_is_compiled_and_ignores_other_packages(cluster: Cluster) -> None
         rm -r $PYTHONPATH
     """)
     assert VERSION in said
+
+
+def the_interpreter_needs_no_other_python_and_works_for_every_user(cluster: Cluster) -> None:
+    def as_nobody(command: str) -> str:
+        return cluster.client.run(f"runuser -u nobody -- env {command}")
+
+    assert "python" not in cluster.client.run("dpkg-query --show --showformat='${Depends}' rostra")
+    assert cluster.client.run("find /opt/rostra ! -perm -o=r") == ""
+    for locale in ("C", "C.UTF-8", "xx_XX.ISO-8859-1"):
+        assert as_nobody(f"LC_ALL={locale} rostra version").startswith(f"rostra v{VERSION}")
+    modules = cluster.client.run("ls /opt/rostra/lib/python*/lib-dynload | cut -d. -f1 | paste -sd,")
+    mapped = as_nobody(f"""LD_BIND_NOW=1 {PYTHON} -c 'import {modules}; print(open("/proc/self/maps").read())'""")
+    assert "/opt/rostra/lib/libssl.so" in mapped
+    assert "/usr/lib/python" not in mapped
+    zones = 'import time, zoneinfo; print(time.tzname[0], zoneinfo.ZoneInfo("Asia/Tokyo"))'
+    assert as_nobody(f"TZ=Asia/Tokyo {PYTHON} -c '{zones}'") == "JST Asia/Tokyo"
+
+
+def openssl_reads_the_settings_of_the_system(cluster: Cluster) -> None:
+    suites = f"""{PYTHON} -c 'import ssl; print(*(each["name"] for each in ssl.create_default_context().get_ciphers()))'"""
+    assert "TLS_AES_128_GCM_SHA256" in cluster.client.run(suites)
+    limited = cluster.client.run(rf"""
+        cp /etc/ssl/openssl.cnf /root
+        printf '[openssl_init]\nssl_conf = a\n[a]\nsystem_default = b\n[b]\nCiphersuites = TLS_AES_256_GCM_SHA384\n' \
+          >> /etc/ssl/openssl.cnf
+        {suites}
+        mv /root/openssl.cnf /etc/ssl
+    """)
+    assert re.findall(r"TLS_\w+", limited) == ["TLS_AES_256_GCM_SHA384"]
+
+
+def checks_trust_the_cas_of_the_system_and_inherit_only_the_variables_of_the_unit(cluster: Cluster) -> None:
+    machine = cluster.server
+
+    def output_after_start(check: str) -> str:
+        machine.run("systemctl stop rostra; rm -rf /var/lib/rostra; systemctl daemon-reload; systemctl start rostra")
+        return str(eventually(lambda: json.loads(machine.run("curl -fsS localhost:8500/v1/agent/checks"))[check]["Output"], 60))
+
+    machine.run(f"{START_HTTPS_SERVER}\necho '{STANDALONE}' > /etc/rostra.d/alone.hcl")
+    inherited = output_after_start("env").splitlines()
+    given = machine.run(f"tr '\\0' '\\n' < /proc/{machine.show('MainPID')}/environ").splitlines()
+    assert "USER=rostra" in inherited
+    assert set(inherited) - set(given) <= {"LC_CTYPE=C.UTF-8"}  # every Python sets it in the C locale
+    assert not re.findall(r"(?m)^(?:LD_|PYTHON|SSL_|OPENSSL_|CONDA).*|.*/opt/rostra.*", "\n".join(inherited))
+
+    assert "certificate" in output_after_start("https")
+    machine.run("""
+        cp /root/web.crt /etc/web.crt
+        printf '[Service]\\nEnvironment=SSL_CERT_FILE=/etc/web.crt' |
+          install -D -m 0644 /dev/stdin /run/systemd/system/rostra.service.d/ca.conf
+    """)
+    assert "200 ok" in output_after_start("https").lower()
+    machine.run("rm -r /run/systemd/system/rostra.service.d; mv /etc/web.crt /usr/local/share/ca-certificates; update-ca-certificates")
+    assert "200 ok" in output_after_start("https").lower()
+    machine.run("systemctl stop rostra https; rm -r /var/lib/rostra /etc/rostra.d/alone.hcl")
 
 
 def a_new_cluster_gives_the_answers_of_the_tutorial(cluster: Cluster) -> None:
@@ -252,6 +338,7 @@ def removal_and_purge_keep_the_data(cluster: Cluster) -> None:
     assert {server.show("MainPID", unit) for unit in SERVER_ROLES} == {"0"}
     server.run("dpkg --purge rostra")
     assert server.run("find /etc/systemd -name 'rostra*' -type l") == ""
+    server.run("test -s /etc/ssl/openssl.cnf; test -d /usr/share/zoneinfo/Asia")  # the package had links to them
     server.run("apt-get install --yes ./next.deb; systemctl start rostra")
     wait_until_serving(server, "rostra")
     assert server.run(ADMIN + "rostra kv get jobs/leader") == "mine"

@@ -1,6 +1,8 @@
 """What ``deploy/release`` refuses, the list of licences, and when the package restarts a node. tests/deployment installs the package."""
 
+import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -74,9 +76,20 @@ def test_a_library_needs_the_name_and_the_text_of_its_licence(tmp_path: Path, fi
     (info / "METADATA").write_text(f"Name: lib\nVersion: 1\n{field}\n")
     (info / "RECORD").write_text(f"{info.name}/{file},,\n")
     (info / file).write_text("The terms.")
-    done = run(tmp_path, f'"{sys.executable}" "$ROOT/deploy/debian/licenses.py" .')
+    done = run(tmp_path, f'"{sys.executable}" "$ROOT/deploy/debian/licenses.py" . .')
     assert (done.stderr, done.returncode) == (error, 1 if error else 0)
     assert error or " ".join(done.stdout.split()).endswith(f"lib 1 ISC ==> {info.name}/{file} <== The terms.")
+
+
+@pytest.mark.parametrize(("file", "error"), [("licenses/COPYING", ""), ("about.json", "lib does not include the text of its licence\n")])
+def test_a_conda_package_needs_the_text_of_its_licence(tmp_path: Path, file: str, error: str) -> None:
+    record = {"name": "lib", "version": "1", "license": "ISC", "extracted_package_dir": str(tmp_path)}
+    for name, text in {"conda-meta/lib-1-0.json": json.dumps(record), f"info/{file}": "The terms."}.items():
+        (tmp_path / name).parent.mkdir(parents=True)
+        (tmp_path / name).write_text(text)
+    done = run(tmp_path, f'"{sys.executable}" "$ROOT/deploy/debian/licenses.py" . .')
+    assert (done.stderr, done.returncode) == (error, 1 if error else 0)
+    assert error or re.search(r"(?s)\nlib +1 +ISC\n.*==> lib-1-0/COPYING <==\n\nThe terms", done.stdout)
 
 
 @pytest.mark.parametrize(
