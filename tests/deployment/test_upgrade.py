@@ -5,10 +5,11 @@ All timeouts have their defaults, so this needs a quiet machine. ``ROSTRA_LAST_P
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
@@ -23,11 +24,12 @@ from ..interop.stack.isolation import BINARIES, ROOT, in_namespaces, own_directo
 from ..interop.stack.programs import QUIET
 from ..process.deploy.previous import LAST, commit_of
 from .machines import Machine, booted, debian, link
-from .packages import ADMIN, CURL, package, wait_until_serving
+from .packages import ADMIN, CURL, START_HTTPS_SERVER, package, wait_until_serving
 
 pytestmark = pytest.mark.timeout(3600)
 
 INSTALL = "NEEDRESTART_MODE=a apt-get install --yes "
+JOIN = r'echo "invite = \"$(cat secrets/invite)\"" > /etc/rostra.d/rostra.hcl; systemctl start rostra'
 VAULT = "curl -fsS localhost:8200/v1/sys/"
 VAULT_SETTINGS = """
 disable_mlock = true
@@ -51,18 +53,89 @@ postgresql:
 """
 
 
-@pytest.fixture
-def last_package(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    if "ROSTRA_LAST_PACKAGE" not in os.environ:
-        script = f"""
-            git -C '{ROOT}' archive {commit_of(LAST)} | tar -x
-            python -m build --wheel --no-isolation --outdir files
-            SOURCE_DATE_EPOCH=1700000000 deploy/debian/build "$PWD/files" "$(ls files | cut -d- -f2)" '' ''
-        """
-        monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=":")
-        subprocess.run(["sh", "-ec", script], cwd=tmp_path, check=True)
-        monkeypatch.setenv("ROSTRA_LAST_PACKAGE", str(next(tmp_path.glob("files/*.deb"))))  # for the pytest in the namespaces
-    return Path(os.environ["ROSTRA_LAST_PACKAGE"])
+@pytest.fixture(scope="module")
+def last_package(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    with pytest.MonkeyPatch.context() as patch:
+        if "ROSTRA_LAST_PACKAGE" not in os.environ:
+            directory = tmp_path_factory.mktemp("last")
+            script = f"""
+                git -C '{ROOT}' archive {commit_of(LAST)} | tar -x
+                python -m build --wheel --no-isolation --outdir files
+                # dpkg-shlibdeps must find Debian's libraries, not those of a locally installed compiler.
+                export LD_LIBRARY_PATH=/usr/lib/$(dpkg-architecture -qDEB_HOST_MULTIARCH)
+                SOURCE_DATE_EPOCH=1700000000 deploy/debian/build "$PWD/files" "$(ls files | cut -d- -f2)" '' ''
+            """
+            patch.setenv("PATH", str(Path(sys.executable).parent), prepend=":")
+            subprocess.run(["sh", "-ec", script], cwd=directory, check=True)
+            patch.setenv("ROSTRA_LAST_PACKAGE", str(next(directory.glob("files/*.deb"))))  # for the pytest in the namespaces
+        yield Path(os.environ["ROSTRA_LAST_PACKAGE"])
+
+
+@partial(in_namespaces, prepare=debian)
+def test_the_old_agents_keep_serving_between_installation_and_restart(release: Path, last_package: Path) -> None:
+    """Each feature is first used after the installation, when the files of the old version are gone."""
+    directory = own_directory()
+    shared = directory / "shared"
+    shared.mkdir()
+    shutil.copy(last_package, shared / "old.deb")
+    shutil.copy(package(release), shared / "new.deb")
+    with ExitStack() as stack:
+        server, client, joining = (stack.enter_context(booted(directory / name, shared)) for name in ("server", "client", "joining"))
+        link(server, client, joining)
+        server.run("""
+            dpkg --install old.deb; rostra init -servers 10.0.0.1 secrets
+            install -m 0640 -g rostra secrets/cluster.json /etc/rostra-cluster.json
+            sed 's/= 3/= 1/' /usr/share/rostra/secure-server.hcl > /etc/rostra.d/rostra.hcl
+            systemctl start rostra
+        """)
+        client.run(f"dpkg --install old.deb; {JOIN}")
+        for machine in (server, client):
+            wait_until_serving(machine, "rostra")
+        client.run("echo 'ports {' > /etc/rostra.d/broken.hcl")
+        processes = [machine.show("MainPID") for machine in (server, client)]
+        for machine in (server, client):
+            assert "Not restarted" in machine.run(INSTALL + "./new.deb")
+        for machine in (server, client):
+            use_the_basic_features(machine)
+        assert "restart it" in client.run(CURL.replace("-fsS", "-sS") + "localhost:8500/v1/operator/raft/configuration")
+        joining.run(f"dpkg --install new.deb; {JOIN}")
+        wait_until_serving(joining, "rostra")
+        server.run(ADMIN + "rostra operator autopilot state; rostra operator raft list-peers")
+        assert [machine.show("MainPID") for machine in (server, client)] == processes
+
+        client.run("rm /etc/rostra.d/broken.hcl")
+        for machine in (server, client):
+            machine.run("systemctl restart rostra")
+            wait_until_serving(machine, "rostra")
+            assert not re.findall("Traceback.*|.*No module named.*|.*Failed with result.*", machine.run("journalctl -u rostra"))
+            assert machine.run(ADMIN + "rostra kv get $(hostname)") == "kept"
+            assert machine.run("ls /opt/rostra/lib | grep python") == f"python{(ROOT / '.python-version').read_text().strip()}"
+
+
+def use_the_basic_features(machine: Machine) -> None:
+    """Uses KV, sessions, health checks, discovery, DNS and ACL enforcement."""
+    name, address = machine.run("hostname; hostname -I").split()[:2]
+    api = "localhost:8500/v1"
+    session = json.loads(machine.run(f"{CURL} -X PUT {api}/session/create"))["ID"]
+    assert machine.run(f"{CURL} -X PUT -d kept {api}/kv/{name}?acquire={session}") == "true"
+    assert "Permission denied" in machine.run(f"curl -sS -X PUT {api}/kv/{name}")
+
+    machine.run(START_HTTPS_SERVER)
+    targets: list[dict[str, object]] = [
+        {"HTTP": f"http://{api}/status/leader"},
+        {"HTTP": "https://localhost:8443"},
+        {"TCP": "localhost:8443", "TCPUseTLS": True},
+    ]
+    service = {"Name": name, "Port": 80, "Checks": [{**target, "Interval": "1s", "TLSSkipVerify": True} for target in targets]}
+    machine.run(f"{CURL} -X PUT -d '{json.dumps(service)}' {api}/agent/service/register")
+    eventually(lambda: {check["Status"] for check in json.loads(machine.run(f"{CURL} {api}/health/checks/{name}"))} == {"passing"}, 30)
+    for query, expected in {
+        f"{name}.service.consul": address,
+        f"+tcp {name}.service.consul SRV": f"1 1 80 {name}.node.dc1.consul.",
+        f"-x {address}": f"{name}.node.dc1.consul.",
+        "consul SOA": "ns.consul.",
+    }.items():
+        assert machine.run(f"dig @127.0.0.1 -p 8600 +short {query}").startswith(expected)
 
 
 @partial(in_namespaces, prepare=debian)
@@ -109,7 +182,7 @@ def start_cluster(servers: Sequence[Machine], clients: Sequence[Machine]) -> Non
     for server in servers:
         wait_until_serving(server, "rostra")
     for client in clients:
-        client.run(r'echo "invite = \"$(cat secrets/invite)\"" > /etc/rostra.d/rostra.hcl; systemctl start rostra')
+        client.run(JOIN)
         wait_until_serving(client, "rostra")
 
 
