@@ -1,6 +1,6 @@
 # rostra in a container: docker build -f deploy/docker/Dockerfile -t rostra:0.13.0 .
 # Stage one has pip and builds the wheel; stage two gets the finished environment, and no compiler, pip cache or source.
-FROM python:3.13.15-slim-bookworm AS build
+FROM python:3.15.3-slim-trixie AS build
 WORKDIR /src
 ENV PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1
 COPY constraints.txt ./
@@ -16,7 +16,7 @@ COPY gateway gateway
 RUN pip wheel --no-deps --no-build-isolation --wheel-dir dist . \
  && pip --python /opt/rostra install --no-index "$(echo dist/*.whl)[aws,k8s,otel]"
 
-FROM python:3.13.15-slim-bookworm
+FROM python:3.15.3-slim-trixie
 LABEL org.opencontainers.image.title="rostra" \
       org.opencontainers.image.description="Service discovery and cluster membership: a Consul-compatible agent" \
       org.opencontainers.image.version="0.13.0" \

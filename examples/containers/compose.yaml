@@ -5,7 +5,7 @@ include:
   - path: [../../deploy/docker/compose-five.yaml, network.yaml]
 
 x-application: &application
-  image: python:3.13.15-slim-bookworm
+  image: python:3.15.3-slim-trixie
   restart: unless-stopped
   user: nobody
   read_only: true

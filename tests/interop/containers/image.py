@@ -137,7 +137,8 @@ def base_name() -> str:
 
 
 def _python_version() -> str:
-    return base_name().removeprefix("python:").partition("-")[0]
+    """Returns the version without its patch number, because conda-forge can publish a patch release later than the official image."""
+    return base_name().removeprefix("python:").rpartition(".")[0]
 
 
 def sources() -> list[Path]:
