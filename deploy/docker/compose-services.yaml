@@ -197,14 +197,14 @@ services:
 
   balancer:
     <<: *balancer
-    image: docker.io/library/haproxy:2.6
+    image: docker.io/library/haproxy:3.4
     entrypoint: [haproxy, -W, -db, -f, /etc/balancer.cfg]
     volumes: ["./balancer.cfg:/etc/balancer.cfg:ro,z"]
     ports: ["127.0.0.1:8500:8500", "127.0.0.1:8502:8502"]
   # HAProxy cannot forward UDP.
   dns-balancer:
     <<: *balancer
-    image: docker.io/library/nginx:1.28
+    image: docker.io/library/nginx:1.30
     entrypoint:
       - sh
       - -ec
