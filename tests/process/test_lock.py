@@ -10,6 +10,7 @@ import pytest
 
 from rostra.version import VERSION
 from tests.support.lock import LOCK, not_locked
+from tests.support.older_python import OLDER_PYTHON
 from tests.support.proxies import with_proxies
 
 from .harness.deployment import dev_agent
@@ -23,7 +24,7 @@ BUILD_INPUTS = ("pyproject.toml", LOCK.name, "LICENSE", "docs/package.md", "serv
 
 def command_in(page, word):
     """Returns the only line of a page that creates an environment and contains the word."""
-    [line] = [line for line in (ROOT / page).read_text().splitlines() if line.startswith("python3 -m venv") and word in line]
+    [line] = [line for line in (ROOT / page).read_text().splitlines() if line.startswith("python3.15 -m venv") and word in line]
     return line
 
 
@@ -56,6 +57,15 @@ def test_the_first_command_installs_only_locked_versions_and_serves_the_catalog(
         assert [node["Node"] for node in agent.api.get("/v1/catalog/nodes").json()] == ["locked"]
     finally:
         agent.stop()
+
+
+@pytest.mark.skipif(not OLDER_PYTHON, reason="needs a system Python before 3.15")
+def test_an_older_python_is_refused_with_the_required_version(tmp_path):
+    subprocess.run([OLDER_PYTHON, "-m", "venv", "--without-pip", tmp_path], check=True)
+    command = [sys.executable, "-m", "pip", f"--python={tmp_path}", "install", "--no-deps", ROOT]
+    done = subprocess.run(command, env=with_proxies(), capture_output=True, text=True, check=False)
+    assert done.returncode != 0
+    assert (ROOT / ".python-version").read_text().strip() in done.stderr
 
 
 def test_the_test_command_installs_only_locked_versions(tmp_path):

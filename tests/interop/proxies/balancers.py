@@ -14,14 +14,14 @@ from tests.support.waiting import eventually
 from ...process.harness.program import Program
 from ...process.harness.running import Running
 from ...process.pages.page import steps
-from ..stack.isolation import ROOT, Arguments, in_namespaces, own_directory
+from ..stack.isolation import ROOT, in_namespaces, own_directory
 
 PROXIES = ("haproxy", "nginx")
 URL = "http://127.0.0.1:8500"
 GUIDE = ROOT / "docs/guides/operate/hosts.md"
 
 
-def with_proxies(test: Callable[Arguments, None]) -> Callable[Arguments, None]:
+def with_proxies[**Arguments](test: Callable[Arguments, None]) -> Callable[Arguments, None]:
     return in_namespaces(test, _require_programs)
 
 

@@ -10,6 +10,8 @@ from typing import Any
 
 import pytest
 
+from tests.support.older_python import OLDER_PYTHON
+
 from ..deploy.previous import LAST, ROOT, NoHistory, commit_of, program_of, since
 
 pytest_plugins = ["pytester"]
@@ -128,3 +130,13 @@ def test_the_released_guide_and_examples_run(version: str, project: pytest.Pytes
     project.makepyfile(test_example=git("show", f"{version}:examples/testing/test_shop.py"), test_scripts=SCRIPTS)
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
     project.runpytest_subprocess().assert_outcomes(passed=9 if version == commit_of("0.2.0") else 10)
+
+
+@pytest.mark.ci
+@pytest.mark.skipif(not OLDER_PYTHON, reason="needs a system Python before 3.15")
+@pytest.mark.parametrize("version", [LAST], indirect=True)
+def test_the_released_client_works_on_an_older_python(version, rostra_agent, tmp_path):
+    environment = {**rostra_agent.environment, **program_of(version, tmp_path).environment}
+    programs = dict(FILE.findall(git("show", f"{version}:docs/guides/use/python.md")))
+    printed = [subprocess.check_output([OLDER_PYTHON, "-c", programs[name]], env=environment, text=True) for name in ("shop", "colour")]
+    assert printed == [f"shop at {rostra_agent.host}:8080\ncounting\n", "green\n"]
