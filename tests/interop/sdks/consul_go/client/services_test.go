@@ -70,7 +70,7 @@ func agentChecks(t *testing.T, client *api.Client) {
 	registerWeb(t, client, "blue")
 	defer agent.ServiceDeregister("blue")
 	ttlCheck := func(id string) *api.AgentCheckRegistration {
-		return &api.AgentCheckRegistration{ID: id, Name: id, ServiceID: "blue", AgentServiceCheck: api.AgentServiceCheck{TTL: "10m"}}
+		return &api.AgentCheckRegistration{ID: id, Name: id, ServiceID: "blue", TTL: "10m"}
 	}
 	check(agent.CheckRegister(ttlCheck("disk")))
 	check(agent.CheckRegisterOpts(ttlCheck("queue"), options))

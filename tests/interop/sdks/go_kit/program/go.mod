@@ -1,10 +1,11 @@
 module rostra.test/gokit
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/go-kit/kit v0.13.0
-	github.com/go-kit/log v0.2.0
+	github.com/go-kit/log v0.2.1
+	// The version that go-kit requires, and so the one that its users get. consul_go tests the latest.
 	github.com/hashicorp/consul/api v1.14.0
 )
 
