@@ -43,8 +43,8 @@ class Client:
 
 
 SPRING_4_3 = Client("4.3.0", boot="3.5.16", cloud="2025.0.0")
-SPRING_5_0 = Client("5.0.5", boot="4.1.3", cloud="2025.1.5")
-SPRING_5_1 = Client("5.1.0", boot="4.2.0", cloud="2026.0.0")
+SPRING_5_0 = Client("5.0.5", boot="4.1.4", cloud="2025.1.5")
+SPRING_5_1 = Client("5.1.1", boot="4.2.1", cloud="2026.0.1")
 RELEASES = (SPRING_4_3, SPRING_5_0, SPRING_5_1)
 WITH_APACHE = (replace(SPRING_5_0, profile="apache"), replace(SPRING_5_1, profile="apache"))
 WITH_BUS = replace(SPRING_4_3, profile="bus")

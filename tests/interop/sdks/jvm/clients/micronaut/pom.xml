@@ -5,7 +5,7 @@
   <parent>
     <groupId>io.micronaut.platform</groupId>
     <artifactId>micronaut-parent</artifactId>
-    <version>4.10.8</version>
+    <version>4.10.11</version>
     <relativePath/>
   </parent>
 
@@ -14,8 +14,8 @@
   <version>1</version>
 
   <properties>
-    <jdk.version>17</jdk.version>
-    <release.version>17</release.version>
+    <jdk.version>25</jdk.version>
+    <release.version>25</release.version>
   </properties>
 
   <dependencies>
@@ -58,7 +58,7 @@
     <plugins>
       <plugin>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.8.1</version>
+        <version>3.11.0</version>
         <executions>
           <execution>
             <phase>package</phase>

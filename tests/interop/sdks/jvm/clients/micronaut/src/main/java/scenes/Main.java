@@ -43,7 +43,7 @@ public final class Main {
                 "micronaut.config-client.enabled", true,
                 "consul.client.watch.enabled", true));
     await("TTL check passes", List.of(greeter.getPort()), () -> healthyPorts(consul, "greeter"));
-    check("discovery", greeter.getURI(), () -> result(discovery.getInstances("greeter")).get(0).getURI());
+    check("discovery", greeter.getURI(), () -> result(discovery.getInstances("greeter")).getFirst().getURI());
     check("service names", true, () -> result(discovery.getServiceIds()).contains("greeter"));
 
     GreeterClient client = caller.getApplicationContext().getBean(GreeterClient.class);
@@ -52,7 +52,7 @@ public final class Main {
     await("configuration watch", "welcome", client::greet);
 
     readModels(consul, greeter);
-    String id = result(consul.findHealthyServices("greeter")).get(0).service().id();
+    String id = result(consul.findHealthyServices("greeter")).getFirst().service().id();
     result(consul.fail("service:" + id));
     await("heartbeat", 1, () -> result(consul.findHealthyServices("greeter", true, null, null)).size());
     result(consul.deregister(id));
@@ -67,13 +67,13 @@ public final class Main {
     check("leader", false, () -> result(consul.status()).isBlank());
     check("agent self", true, () -> result(consul.getSelf()).getMember().getPort() != null);
     check("agent configuration", "dc1", () -> result(consul.getSelf()).getConfiguration().get("Datacenter"));
-    check("members", Target.SERVER, () -> result(consul.getMembers()).get(0).getName());
+    check("members", Target.SERVER, () -> result(consul.getMembers()).getFirst().getName());
     check("catalog nodes", true, () -> result(consul.getNodes()).stream().anyMatch(n -> n.getNode().equals(Target.NODE)));
     check(
         "agent services",
         true,
         () -> result(consul.findServices()).values().stream().anyMatch(s -> s.port() == greeter.getPort()));
-    check("keys", GREETING_KEY, () -> result(consul.readValues(GREETING_KEY)).get(0).getKey());
+    check("keys", GREETING_KEY, () -> result(consul.readValues(GREETING_KEY)).getFirst().getKey());
   }
 
   private static EmbeddedServer start(String name, Map<String, Object> own) {

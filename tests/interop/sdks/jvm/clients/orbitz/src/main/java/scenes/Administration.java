@@ -39,10 +39,10 @@ final class Administration {
 
   private void readCluster() {
     check("agent self", "dc1", () -> consul.agentClient().getAgent().getConfig().getDatacenter());
-    check("members", Target.SERVER, () -> consul.agentClient().getMembers().get(0).getName());
+    check("members", Target.SERVER, () -> consul.agentClient().getMembers().getFirst().getName());
     check("leader", consul.statusClient().getPeers(), () -> List.of(consul.statusClient().getLeader()));
-    check("raft", Target.SERVER, () -> consul.operatorClient().getRaftConfiguration().servers().get(0).node());
-    check("datacenter coordinates", "dc1", () -> consul.coordinateClient().getDatacenters().get(0).getDatacenter());
+    check("raft", Target.SERVER, () -> consul.operatorClient().getRaftConfiguration().servers().getFirst().node());
+    check("datacenter coordinates", "dc1", () -> consul.coordinateClient().getDatacenters().getFirst().getDatacenter());
     check("node coordinates", 1, () -> consul.coordinateClient().getNodes().size());
   }
 
@@ -59,7 +59,7 @@ final class Administration {
     var link = ImmutablePolicyLink.builder().id(policyId).build();
     var token = ImmutableToken.builder().addPolicies(link).build();
     String id = acl.createToken(token).accessorId();
-    check("read token", NAME, () -> acl.readToken(id).policies().get(0).name().get());
+    check("read token", NAME, () -> acl.readToken(id).policies().getFirst().name().get());
     check("read own token", Target.TOKEN, () -> acl.readSelfToken().secretId());
     check("update token", "new", () -> acl.updateToken(id, token.withDescription("new")).description());
     check("clone token", 1, () -> acl.cloneToken(id, ImmutableToken.builder().build()).policies().size());

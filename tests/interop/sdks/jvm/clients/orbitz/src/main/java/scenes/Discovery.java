@@ -90,7 +90,7 @@ final class Discovery {
     check(
         "catalog service",
         Target.INSTANCE_HOST,
-        () -> catalog.getService(SERVICE).getResponse().get(0).getServiceAddress());
+        () -> catalog.getService(SERVICE).getResponse().getFirst().getServiceAddress());
     check(
         "catalog nodes",
         true,
@@ -135,7 +135,7 @@ final class Discovery {
     try {
       agent.pass(TTL_ID);
       return true;
-    } catch (NotRegisteredException expected) {
+    } catch (NotRegisteredException _) {
       return false;
     }
   }

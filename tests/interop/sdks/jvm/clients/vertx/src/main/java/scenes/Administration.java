@@ -36,14 +36,14 @@ final class Administration {
     check("agent self", "dc1", () -> consul.agentInfo().await().getJsonObject("Config").getString("Datacenter"));
     check("peers", 1, () -> consul.peersStatus().await().size());
     check("leader", consul.peersStatus().await(), () -> List.of(consul.leaderStatus().await()));
-    check("datacenter coordinates", "dc1", () -> consul.coordinateDatacenters().await().get(0).getDatacenter());
+    check("datacenter coordinates", "dc1", () -> consul.coordinateDatacenters().await().getFirst().getDatacenter());
     check("node coordinates", 1, () -> consul.coordinateNodes().await().getList().size());
   }
 
   private void useToken(String policyId) {
     AclToken token = new AclToken().addPolicy(new PolicyLink().setId(policyId));
     String id = consul.createAclToken(token).await().getAccessorId();
-    check("read token", NAME, () -> consul.readAclToken(id).await().getPolicies().get(0).getName());
+    check("read token", NAME, () -> consul.readAclToken(id).await().getPolicies().getFirst().getName());
     check("update token", "new", () -> consul.updateAclToken(id, token.setDescription("new")).await().getDescription());
     check("clone token", 1, () -> consul.cloneAclToken(id, new CloneAclTokenOptions()).await().getPolicies().size());
     check("list tokens", true, () -> consul.getAclTokens().await().stream().anyMatch(t -> t.getAccessorId().equals(id)));

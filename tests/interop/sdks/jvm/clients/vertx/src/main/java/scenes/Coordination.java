@@ -42,7 +42,7 @@ final class Coordination {
     check("missing key", false, () -> consul.getValue(KEY).await().isPresent());
     check("put", true, () -> consul.putValue(KEY, "red").await());
     check("keys", List.of(KEY), () -> consul.getKeys("vertx/").await());
-    check("values", "red", () -> consul.getValues("vertx/").await().getList().get(0).getValue());
+    check("values", "red", () -> consul.getValues("vertx/").await().getList().getFirst().getValue());
 
     try (var watch = new Latest<>(Watch.key(KEY, vertx, options))) {
       await("key watch loads", "red", () -> watch.get(KeyValue::getValue));

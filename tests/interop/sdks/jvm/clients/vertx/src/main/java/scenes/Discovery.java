@@ -83,7 +83,7 @@ final class Discovery {
     check(
         "instance metadata",
         Map.of("zone", "a"),
-        () -> consul.healthServiceNodes(SERVICE, true).await().getList().get(0).getService().getMeta());
+        () -> consul.healthServiceNodes(SERVICE, true).await().getList().getFirst().getService().getMeta());
     try (var nodes = new Latest<>(Watch.nodes(vertx, options));
         var services = new Latest<>(Watch.services(vertx, options))) {
       await(
