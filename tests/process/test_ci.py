@@ -7,7 +7,6 @@ import runpy
 import shutil
 import subprocess
 import sys
-import tomllib
 from pathlib import Path
 
 import pytest
@@ -161,7 +160,7 @@ def test_the_workflow_and_the_manual_have_every_stage():
     assert set(re.findall(r"(?m)^stage_(\w+)", script)) == stages
     jobs = yaml.safe_load((TESTS.parent / ".github/workflows/checks.yml").read_text())["jobs"]
     nightly, each_commit = map(json.loads, re.findall(r"\[[^]]*]", jobs["stages"]["strategy"]["matrix"]["stage"]))
-    assert (each_commit, {*nightly, "pythons", "newest"}) == (ci, stages)
+    assert (each_commit, {*nightly, "newest"}) == (ci, stages)
     manual = (TESTS.parent / "docs/contributing/tests.md").read_text()
     assert [stage for stage in stages if f"| `{stage}` |" not in manual] == []
 
@@ -192,7 +191,10 @@ def test_a_deprecation_fails_a_test_only_on_request(tmp_path, options, failed):
 
 
 @pytest.mark.ci
-def test_the_workflow_tests_each_supported_python():
-    classifiers = tomllib.loads((TESTS.parent / "pyproject.toml").read_text())["project"]["classifiers"]
+def test_every_job_of_the_workflow_has_the_python_of_the_project():
+    version = (TESTS.parent / ".python-version").read_text().strip()
     jobs = yaml.safe_load((TESTS.parent / ".github/workflows/checks.yml").read_text())["jobs"]
-    assert jobs["pythons"]["strategy"]["matrix"]["python"] == re.findall(r"Python :: (3\.\d+)", "\n".join(classifiers))
+    assert jobs.pop("stages")["container"]["image"] == f"python:{version}-bookworm"
+    for job in jobs.values():
+        setups = [step["with"] for step in job["steps"] if step.get("uses", "").startswith("actions/setup-python@")]
+        assert setups == [{"python-version-file": ".python-version"}]
