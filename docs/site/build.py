@@ -45,8 +45,8 @@ FOUND_LAST = (
     "reference/differences.md",
     "reference/upgrade-notes.md",
 )
-MERMAID_VERSION = "11.12.2"  # with 11.17, the theme does not colour the heads of arrows in dark mode
-MERMAID_SHA256 = "c4ab1840638b1735135090c667382e89cc353b46b56761514a3d0a8a80963832"
+MERMAID_VERSION = "13.0.0"
+MERMAID_SHA256 = "b53f1c4cf2da9c6c17fc1f09c47e5468a53df95b946bf971de53fcd675e0400f"
 MERMAID_SCRIPT = "assets/mermaid/mermaid.min.js"
 
 log = logging.getLogger("mkdocs.rostra")  # in strict mode, a warning below "mkdocs" fails the build
@@ -151,10 +151,10 @@ class Manual(BasePlugin):  # type: ignore[no-untyped-call, type-arg]
         for page in self._other_pages:
             files.append(File.generated(config, page, abs_src_path=str(ROOT / page)))
         with tarfile.open(mermaid_archive()) as archive:
-            for name, path in ("package/LICENSE", "assets/mermaid/LICENSE"), ("package/dist/mermaid.min.js", MERMAID_SCRIPT):
-                member = archive.extractfile(name)
+            for name in "LICENSE", "THIRD_PARTY_NOTICES", "dist/mermaid.min.js":
+                member = archive.extractfile(f"package/{name}")
                 assert member
-                files.append(File.generated(config, path, content=member.read()))
+                files.append(File.generated(config, f"assets/mermaid/{Path(name).name}", content=member.read()))
 
     def on_page_markdown(self, markdown: str, /, *, page: Page, config: MkDocsConfig, files: Files) -> None:
         self._links.page = page.file.src_uri
