@@ -130,7 +130,7 @@ def test_guides_and_examples_import_only_public_modules() -> None:
 
 def test_the_table_of_programs_has_the_versions_that_are_installed() -> None:
     pin = re.compile(r"(@?[a-z][\w/-]*)(?:\[\w+\])?(?:==?|@)(\d+\.[\d.]+)")
-    helpers = {("psycopg", "3.3.10"), ("py-consul", "1.6.0")}  # only Patroni and Ansible use these
+    helpers = {("psycopg", "3.3.11"), ("py-consul", "1.9.0")}  # only Patroni and Ansible use these
     rows = re.findall(r"(?m)^\| `([^`]+)`[^|]*\| (\d[^|]*) \|.*\| `([^`]+)` \|$", texts()["tests/README.md"])
     listed = {(script, name, version) for name, versions, script in rows for version in re.findall(r"\d[\d.]+", versions)}
     scripts = {name: text for name, text in texts().items() if re.fullmatch(r"tests/interop/\w+/install", name)}
