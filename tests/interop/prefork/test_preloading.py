@@ -5,7 +5,6 @@ import signal
 import socket
 import subprocess
 import sys
-import sysconfig
 from collections.abc import Container, Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -22,17 +21,7 @@ from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.usefixtures("rostra_agent")]
 
-UWSGI = Path(os.environ.get("ROSTRA_UWSGI") or Path.home() / ".cache/rostra-uwsgi")
-ARCHITECTURE = sysconfig.get_config_var("MULTIARCH")
-BUILDS = {
-    "conda": [f"{UWSGI}/conda/bin/uwsgi"],
-    "debian": [
-        "env",
-        f"LD_LIBRARY_PATH={UWSGI}/debian/usr/lib/{ARCHITECTURE}:{UWSGI}/debian/lib/{ARCHITECTURE}",
-        f"{UWSGI}/debian/usr/bin/uwsgi-core",
-        *(f"--plugin={path}" for path in UWSGI.glob("debian/usr/lib/uwsgi/plugins/python3*_plugin.so")),
-    ],
-}
+UWSGI = Path(os.environ.get("ROSTRA_UWSGI") or Path.home() / ".cache/rostra-uwsgi", "venv/bin/pyuwsgi")
 WORKERS = 2
 
 
@@ -43,24 +32,20 @@ def listener() -> Iterator[socket.socket]:
 
 
 @pytest.mark.parametrize(
-    ("build", "flags", "at_import"),
+    ("flags", "at_import"),
     [
-        ("debian", "", ""),
-        ("debian", "--master", ""),
-        ("debian", "--enable-threads", ""),
-        ("debian", "--master --enable-threads", ""),
-        ("debian", "--master --lazy-apps", ""),
-        ("conda", "", ""),
-        ("conda", "--master", ""),
-        ("conda", "--master --threads=4", ""),
-        ("conda", "--master --py-call-uwsgi-fork-hooks", "lock"),
+        ("", ""),
+        ("--master", ""),
+        ("--master --lazy-apps", ""),
+        ("--master --threads=4", ""),
+        ("--master --py-call-uwsgi-fork-hooks", "lock"),
     ],
 )
-def test_uwsgi(listener: socket.socket, build: str, flags: str, at_import: str) -> None:
-    if not (UWSGI / build).exists():
+def test_uwsgi(listener: socket.socket, flags: str, at_import: str) -> None:
+    if not UWSGI.exists():
         pytest.skip("needs tests/interop/prefork/install")
     options = [f"--http-socket=fd://{listener.fileno()}", f"--processes={WORKERS}", "--module=preloaded", "--die-on-term", *flags.split()]
-    with serving([*BUILDS[build], *options], listener, at_import) as master:
+    with serving([str(UWSGI), *options], listener, at_import) as master:
         workers = check_workers(listener)
         if "--master" in flags:
             for worker in workers:
@@ -81,7 +66,7 @@ def test_gunicorn_with_gevent(listener: socket.socket, at_import: str) -> None:
 
 @contextmanager
 def serving(command: list[str], listener: socket.socket, at_import: str) -> Generator[subprocess.Popen[bytes]]:
-    # uWSGI has its own Python. The client needs only the standard library.
+    # uWSGI has its own environment. The client needs only the standard library.
     paths = f"{Path(__file__).parent}:{Path(rostra.client.__file__).parents[2]}"
     with Client() as client:
         client.keys.put("shop/colour", "red")
