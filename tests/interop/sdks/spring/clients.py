@@ -42,6 +42,7 @@ class Client:
         return f"{target}/classes:{target}/dependency/*"
 
 
+# The older release lines handle errors differently, and applications on Spring Boot 3.5 and 4.1 cannot use a newer one.
 SPRING_4_3 = Client("4.3.0", boot="3.5.16", cloud="2025.0.0")
 SPRING_5_0 = Client("5.0.5", boot="4.1.4", cloud="2025.1.5")
 SPRING_5_1 = Client("5.1.1", boot="4.2.1", cloud="2026.0.1")

@@ -1,4 +1,4 @@
-"""Spring Cloud Bus uses Consul's events. Its starter and binder are not available for 5.0.5 and 5.1.0.
+"""Spring Cloud Bus uses Consul's events. Its starter and binder are not available for 5.0.5 and 5.1.1.
 
 The binder of 4.3.0 sends no token. It also writes each byte of a message as a decimal number, so even its shortest message is too large.
 """
