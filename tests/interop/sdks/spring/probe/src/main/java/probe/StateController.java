@@ -6,6 +6,7 @@ import org.springframework.boot.availability.AvailabilityChangeEvent;
 import org.springframework.boot.availability.ReadinessState;
 import org.springframework.cloud.client.ServiceInstance;
 import org.springframework.cloud.client.discovery.DiscoveryClient;
+import org.springframework.cloud.commons.util.TaskSchedulerWrapper;
 import org.springframework.context.ApplicationContext;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
 import org.springframework.web.bind.annotation.GetMapping;
@@ -57,8 +58,11 @@ class StateController {
   /** Returns how many polls the watch "config" or "catalog" has completed. */
   @GetMapping("/polls/{watch}")
   long polls(@PathVariable String watch) {
-    return context
-        .getBean(watch + "WatchTaskScheduler", ThreadPoolTaskScheduler.class)
+    Object scheduler = context.getBean(watch + "WatchTaskScheduler");
+    if (scheduler instanceof TaskSchedulerWrapper<?> wrapper) { // since version 5.1.1
+      scheduler = wrapper.getTaskScheduler();
+    }
+    return ((ThreadPoolTaskScheduler) scheduler)
         .getScheduledThreadPoolExecutor()
         .getCompletedTaskCount();
   }
