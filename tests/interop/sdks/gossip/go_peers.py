@@ -50,17 +50,17 @@ class Peer:
 
 
 @contextmanager
-def running_peer(name, library="serf", **options):
+def running_peer(name, library="serf", *, host=HOST, port=None, **options):
     """``options`` are fields of ``memberlist.Config``, and ``Serf`` has those of ``serf.Config``."""
-    port = free_port(HOST)
-    config = {"Name": name, "BindAddr": HOST, "BindPort": port, "AdvertisePort": port, "SecretKey": KEY, **options}
+    port = port or free_port(host)
+    config = {"Name": name, "BindAddr": host, "BindPort": port, "AdvertisePort": port, "SecretKey": KEY, **options}
     command = [go_program(Path(__file__).with_name("peer")), library, json.dumps(config)]
     with (
         tempfile.TemporaryFile("a+") as log,
         subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True) as process,
     ):
         try:
-            peer = Peer(name, f"{HOST}:{port}", process)
+            peer = Peer(name, f"{host}:{port}", process)
             peer.call("members")  # returns once the peer listens
             yield peer
         except Exception as error:

@@ -1,5 +1,6 @@
 """Current releases of Serf and memberlist in the encrypted pool of a running agent. Consul passes the same tests."""
 
+import random
 import uuid
 from base64 import b64decode, b64encode
 
@@ -171,8 +172,9 @@ def test_a_peer_with_another_key_or_a_label_is_refused_in_both_directions(agent,
 
 @pytest.mark.parametrize("version", [1, 2, 3, 4, 5])
 def test_memberlist_joins_if_it_announces_the_versions_of_serf(agent, name, version):
-    """Version 1 pads the plaintext before it encrypts."""
-    with running_peer(name, "memberlist", ProtocolVersion=version, **SERF_VERSIONS) as peer:
+    """Version 1 pads the plaintext before it encrypts. It also sends to its own port on every host, so the peer takes the agent's."""
+    host = f"127.{random.randrange(128, 255)}.{random.randrange(256)}.{random.randrange(1, 255)}"
+    with running_peer(name, "memberlist", host=host, port=agent.ports.serf_lan, ProtocolVersion=version, **SERF_VERSIONS) as peer:
         peer.join(agent)
         wait_for_status(agent, name, "alive")
         assert peer.status_of(NODE) == "alive"
