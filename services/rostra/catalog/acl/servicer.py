@@ -61,7 +61,7 @@ from rostra.common.model.access import (
     Token,
     digest,
 )
-from rostra.common.model.access_rules import check_access_record, check_lookup, is_identity, is_uuid
+from rostra.common.model.access_rules import check_access_record, check_lookup, is_identity, is_uuid, without_empty_logout
 from rostra.common.model.authors import client_author
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.proto import consistency_from_proto
@@ -164,6 +164,8 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         record = access_record_from_proto(request.record)
         if isinstance(record, AuthMethod) and not record.type and (old := self._tables.auth_methods.get(access_key(record))):
             record = replace(record, type=old.type)
+        if isinstance(record, AuthMethod):
+            record = without_empty_logout(record)
         warnings = await self._check(record)
         await self._require(Level.WRITE, request.header)  # again, because the check can take seconds
         # A write must not widen the permissions of another cluster that reads this one.

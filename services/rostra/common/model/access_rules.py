@@ -9,6 +9,7 @@ from collections.abc import Mapping, Set
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from rostra.common.model.access import AccessRecord, AuthMethod, BeginAccess, BindingRule, Policy, RemoveAccess, Role, SetAccess, Token
 from rostra.common.model.rules import UUID_LENGTH
@@ -46,6 +47,8 @@ NEUTRAL_VALUES: Final[Mapping[str, Mapping[str, object]]] = {
 }  # fmt: skip
 """Additional configuration keys of Consul, each with the value that selects what rostra does anyway. Only that value and null are
 accepted."""
+LOGOUT_KEYS: Final = ("oidclogouturl", "oidcpostlogoutredirecturis")
+"""Consul's keys for a logout at the OIDC provider, in lower case. rostra has no such logout, but Consul's Go client always sends them."""
 REQUIRED_KEYS: Final = {
     "kubernetes": ("Host", "CACert", "ServiceAccountJWT"),
     "oidc": ("OIDCDiscoveryURL", "OIDCClientID", "OIDCClientSecret", "AllowedRedirectURIs"),
@@ -217,6 +220,15 @@ def config_of(method: AuthMethod) -> Mapping[str, object]:
         if isinstance(maps, list) and all(isinstance(each, dict) for each in maps):
             config[name] = {claim: target for each in maps for claim, target in each.items()}
     return config
+
+
+def without_empty_logout(method: AuthMethod) -> AuthMethod:
+    """Returns the method without those of ``LOGOUT_KEYS`` that are empty. They are not stored, so they need no level."""
+    if method.type != "oidc":
+        return method
+    config = _decode_config(method)
+    kept = {name: value for name, value in config.items() if name.lower() not in LOGOUT_KEYS or value not in (None, "", [])}
+    return method if len(kept) == len(config) else replace(method, config=msgspec.json.encode(kept).decode())
 
 
 def _decode_config(method: AuthMethod) -> dict[str, object]:
