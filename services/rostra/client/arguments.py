@@ -32,10 +32,9 @@ DURATION_PART: Final = r"(\d+(?:\.\d+)?|\.\d+)(ns|us|µs|ms|s|m|h)"
 
 def checked[Function: Callable[..., Any]](function: Function) -> Function:
     """Decorates a function so that the arguments of each call are validated and converted."""
-    names = [name for name, each in _parameters(function).items() if each.kind is each.POSITIONAL_OR_KEYWORD]
 
     def call(*args: Any, **options: Any) -> Any:
-        converters = _converters(function)
+        converters, names = _converters(function), _positional_names(function)
         positional = [converters[name](name, value) for name, value in zip(names, args, strict=False)]
         keywords = {name: converters.get(name, _unchanged)(name, value) for name, value in options.items()}
         return function(*positional, *args[len(names) :], **keywords)
@@ -163,8 +162,13 @@ def _converters(owner: Callable[..., Any]) -> Mapping[str, Convert]:
     return {name: _converter(parameter, module) for name, parameter in _parameters(owner).items()}
 
 
+@cache
+def _positional_names(function: Callable[..., Any]) -> list[str]:
+    return [name for name, each in _parameters(function).items() if each.kind is each.POSITIONAL_OR_KEYWORD]
+
+
 def _parameters(owner: Callable[..., Any]) -> Mapping[str, inspect.Parameter]:
-    """Returns the parameters with their annotations as text, because an annotation can name a class that is not defined yet."""
+    """Returns the parameters with their annotations as text. Do not call it during an import: it resolves the lazy names in them."""
     return inspect.signature(owner, annotation_format=Format.STRING).parameters
 
 

@@ -13,7 +13,7 @@ lazy from urllib.parse import urlsplit
 
 from rostra.client.arguments import check_fields
 
-type Status = Literal["passing", "warning", "critical"]
+Status = Literal["passing", "warning", "critical"]  # not a type statement: applications pass it to get_args and to pydantic
 PASSING: Final = "passing"
 WARNING: Final = "warning"
 CRITICAL: Final = "critical"

@@ -2,12 +2,13 @@
 
 from collections.abc import Iterator
 from contextlib import ExitStack
+from typing import TYPE_CHECKING
 
 import pytest
 
-lazy from rostra.testing.agent import Agent
-lazy from rostra.testing.cluster import Cluster, StartCluster
-lazy from rostra.testing.run import run_of
+if TYPE_CHECKING:  # no import here is lazy, because pytest reads every name of a plugin
+    from rostra.testing.agent import Agent
+    from rostra.testing.cluster import Cluster, StartCluster
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -25,6 +26,8 @@ def pytest_configure(config: pytest.Config) -> None:
 @pytest.fixture
 def rostra_agent(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator[Agent]:
     """A new agent with an empty catalog, for this test alone. Each ``Client()`` without an address talks to it."""
+    from rostra.testing.run import run_of
+
     run = run_of(request.config)
     with run.agent(request.node) as agent, run.redirect_clients(agent, monkeypatch):
         yield agent
@@ -34,6 +37,8 @@ def rostra_agent(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 def rostra_cluster(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator[StartCluster]:
     """Starts a cluster for this test alone: ``rostra_cluster(3)``. Each ``Client()`` without an address talks to its first client agent,
     or else to its first server."""
+    from rostra.testing.run import run_of
+
     with ExitStack() as clusters:
 
         def start(servers: int = 3, *flags: str, clients: int = 0, token: str = "") -> Cluster:

@@ -3,10 +3,11 @@
 import inspect
 import subprocess
 import sys
+import typing
 
 import pytest
 
-from rostra.client import agent, catalog, client, health, keys, locks, sessions, sync
+from rostra.client import Status, agent, catalog, client, health, keys, locks, sessions, sync
 
 SLOW = {"asyncio", "ssl", "socket", "http", "email", "logging", "json", "urllib", "random", "subprocess", "threading", "selectors"}
 """Modules that would take most of the 50 ms that the import may take. ``Client()`` imports what it needs of them."""
@@ -47,3 +48,7 @@ def test_the_synchronous_client_has_every_method_with_the_same_parameters() -> N
         for name, member in vars(whole).items():
             if inspect.isfunction(member) and not name.startswith("_"):
                 assert inspect.signature(getattr(half, name)) == inspect.signature(member), f"{whole.__name__}.{name}"
+
+
+def test_an_application_can_list_the_statuses():
+    assert typing.get_args(Status) == ("passing", "warning", "critical")

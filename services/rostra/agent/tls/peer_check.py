@@ -14,6 +14,7 @@ from msgspec import Struct
 
 from rostra.agent.tls.contexts import peer_check_context
 from rostra.agent.tls.material import Material
+from rostra.common.files.disk_threads import on_disk
 from rostra.connecting.streams import open_streams
 
 CHECK_TIMEOUT_S: Final = 5.0
@@ -43,7 +44,7 @@ async def check_peer(target: str, material: Material | None) -> PeerFinding:
 
 
 async def _handshake(host: str, port: int, material: Material | None) -> PeerFinding:
-    reader, writer = await open_streams(host, port, ssl=peer_check_context(material))
+    reader, writer = await open_streams(host, port, ssl=await on_disk(peer_check_context, material))
     try:
         if material is None:
             return PeerFinding(reason="the peer uses TLS, but this agent has no certificate (tls.internal_rpc)")

@@ -49,3 +49,17 @@ async def test_a_cancellation_is_not_lost_whenever_it_comes(turns: int) -> None:
     done, _ = await asyncio.wait([task], timeout=30)
     assert task in done
     assert task.cancelled()
+
+
+async def test_it_works_during_the_cleanup_of_a_cancelled_task():
+    async def cleans_up():
+        with pytest.raises(asyncio.CancelledError):
+            await wait_for_ever([])
+        await run_until_first_ends(one=wait_for_ever([]), two=asyncio.sleep(0))
+        await run_until_first_ends(one=wait_for_ever([]), two=fail(Unavailable("gone")))
+
+    task = asyncio.create_task(cleans_up())
+    await asyncio.sleep(0)
+    task.cancel()
+    with pytest.raises(Unavailable):
+        await task
