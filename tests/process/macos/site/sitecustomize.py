@@ -73,6 +73,7 @@ sys.modules["psutil"].PROCFS_PATH = "/./proc"  # not hidden: on macOS, psutil ha
 sys.modules["_scproxy"] = types.SimpleNamespace(_get_proxies=dict, _get_proxy_settings=lambda: {"exclude_simple": False})
 
 sys.platform = "darwin"
+os.process_cpu_count = os.cpu_count  # as the module defines it without sched_getaffinity
 sys.addaudithook(audit)
 for module, names in MISSING.items():
     for name in names.split():
