@@ -51,15 +51,21 @@ def _is_gevent() -> bool:
 
 @contextmanager
 def _own_running_loop() -> Generator[None]:
-    """Swaps asyncio's running loop at each switch to and from the calling greenlet, so that other greenlets do not see its loop."""
+    """Swaps asyncio's running loop and current task at each switch to and from the calling greenlet, so that other greenlets do not see
+    them. asyncio stores both for the OS thread."""
     greenlet = sys.modules["greenlet"]
-    own_greenlet, saved_loop, is_over = greenlet.getcurrent(), None, False
+    own_greenlet, saved_task, is_over = greenlet.getcurrent(), None, False
+    saved_loop: asyncio.AbstractEventLoop | None = None
+    swap_task = vars(asyncio.tasks)["_swap_current_task"]
 
     def swap_loops() -> None:
-        nonlocal saved_loop
+        nonlocal saved_loop, saved_task
         running = asyncio._get_running_loop()
+        task = None if running is None else swap_task(running, None)
         asyncio._set_running_loop(saved_loop)
-        saved_loop = running
+        if saved_loop is not None:
+            swap_task(saved_loop, saved_task)
+        saved_loop, saved_task = running, task
 
     def on_switch(event: str, between: tuple[Any, Any]) -> None:
         if own_greenlet in between and between[0] is not between[1] and not is_over:
