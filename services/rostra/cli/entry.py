@@ -3,7 +3,9 @@
 It imports almost nothing, so that a server process can install its signal handlers before the slow imports start.
 """
 
+import _locale  # the module locale would import re
 import gc
+import os
 import sys
 
 lazy from rostra.agent.annotations import drop_function_annotations
@@ -17,6 +19,13 @@ SERVERS = frozenset({"agent", "gossip", "consensus", "catalog", "dns", "gateway"
 
 def main() -> int:
     """Runs the command line; returns the exit code."""
+    if sys.platform != "win32" and sys.flags.utf8_mode and "PYTHONUTF8" not in os.environ:
+        _follow_locale()
+    return run_command()
+
+
+def run_command() -> int:
+    """Runs the command in ``sys.argv`` in this process; returns the exit code."""
     first, second = [*sys.argv[1:3], "", ""][:2]
     if sys.platform != "win32" and first in SERVERS and (not second or second.startswith("-")):  # rostra catalog nodes is a client
         prepare_server()
@@ -28,3 +37,10 @@ def prepare_server() -> None:
     hold_signals()
     drop_function_annotations()
     gc.set_threshold(STARTUP_GC_THRESHOLD)  # until rostra.common.telemetry.garbage sets it
+
+
+def _follow_locale() -> None:
+    """Restarts the interpreter without its UTF-8 mode if the locale has another encoding, such as GBK. Arguments, file names and the
+    terminal use that encoding, and the mode can only be chosen at the start."""
+    if _locale.getencoding() not in ("UTF-8", "US-ASCII", "ANSI_X3.4-1968", "ASCII") and "utf8" not in sys._xoptions:
+        os.execv(sys.executable, [sys.executable, "-X", "utf8=0", *sys.orig_argv[1:]])  # noqa: S606

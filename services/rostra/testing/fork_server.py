@@ -21,7 +21,7 @@ from importlib import import_module
 from typing import Any, Final, NoReturn
 
 lazy from rostra.agent.parent import PARENT_VARIABLE
-lazy from rostra.cli.entry import main as run
+lazy from rostra.cli.entry import run_command as run
 lazy from rostra.common.rpc.handlers import Handlers
 lazy from rostra.common.telemetry import logs
 lazy from rostra.testing import faults

@@ -11,7 +11,7 @@ from typing import Final
 
 from rostra.common.system import disable_grpc_fork_handlers
 lazy from rostra.agent.parent import PARENT_VARIABLE
-lazy from rostra.cli.entry import main as run
+lazy from rostra.cli.entry import run_command as run
 lazy from rostra.common.telemetry import logs
 lazy from rostra.testing import faults
 
