@@ -18,6 +18,7 @@ PRELUDE = """\
 import asyncio, getpass, multiprocessing, os, select, shutil, signal, socket, ssl, subprocess, sys, sysconfig, tempfile, uuid
 import grpc.aio, httpx, pytest
 sysconfig.get_config_vars()
+asyncio.new_event_loop().close()
 def remove(module, names):
     for name in names.split():
         vars(module).pop(name, None)

@@ -21,6 +21,14 @@ START: Final = (
     "import runpy, sys; sys.path[:] = [path for path in sys.path if path not in {ours!r}];"
     "runpy.run_module('rostra.cli', run_name='__main__')"
 )
+MEMFD_CREATE: Final = """
+import os as _os
+if not hasattr(_os, "memfd_create"):
+    import ctypes as _ctypes
+    _os.MFD_CLOEXEC = 1
+    _os.memfd_create = lambda name, flags=1: _ctypes.CDLL(None).memfd_create(name.encode(), flags)
+"""
+"""Early releases need this function for TLS, and a Python that was built for an old glibc lacks it."""
 LIMIT_S: Final = 60.0
 RELEASES: Final = {
     each["version"]: each["commit"] for each in tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["rostra"]["releases"]
@@ -68,6 +76,8 @@ def _unpack(version: str, directory: Path) -> None:
     assert archive.returncode == 0, archive.stderr.decode()
     with tarfile.open(fileobj=BytesIO(archive.stdout)) as files:
         files.extractall(directory)
+    with (directory / "services/rostra/__init__.py").open("a") as package:
+        package.write(MEMFD_CREATE)
 
 
 def _program_in(directory: Path) -> Program:
