@@ -12,12 +12,7 @@ from ..conftest import Start
 EXAMPLES = int(os.environ.get("ROSTRA_EXAMPLES", "3"))
 """For each operation, of what fits the description and again of what does not."""
 
-pytestmark = [
-    pytest.mark.process,
-    pytest.mark.timeout(600 + 60 * EXAMPLES),
-    # Hypothesis miscounts the references to its own generator on Python 3.15, when schemathesis is the first to use it.
-    pytest.mark.filterwarnings("ignore:It looks like `register_random` was passed an object"),
-]
+pytestmark = [pytest.mark.process, pytest.mark.timeout(600 + 60 * EXAMPLES)]
 
 LIMIT_S = 20.0
 NOT_ASKED = {"/v1/agent/leave", "/v1/agent/monitor", "/v1/console/watch", "/v1/agent/join/{address}", "/v1/snapshot", "/dns-query"}

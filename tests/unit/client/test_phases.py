@@ -265,7 +265,7 @@ def test_a_program_without_an_agent_survives_an_outage_of_nine_tenths_of_its_gra
                 reports.append(now())
                 return report_interval_s(grace)
 
-        monkeypatch.setattr("rostra.client.stream_calls.Server", Server)
+        monkeypatch.setattr("rostra.client.stream.Server", Server)
         async with registered(Service("web"), ["alive:1", *["dead:1"] * dead], address="10.0.0.1", grace=grace):
             later(phase, trouble.begin, outage, 0.9 * grace)
             await asyncio.sleep(3 * grace)

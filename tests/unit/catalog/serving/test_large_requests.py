@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from rostra.catalog.serving.key_reads import read_transaction, read_transaction_in_parts
 from rostra.catalog.store import effects
 from rostra.catalog.store.effects import FailingChecks
+from rostra.catalog.store.health_summary import State
 from rostra.catalog.store.undo import Journal
 from rostra.common.model.catalog import HealthStatus, Node
 from rostra.common.model.keys import CatalogVerb, NodeOperation, Transaction
@@ -46,7 +47,7 @@ def test_the_work_for_a_node_grows_with_its_checks_and_not_faster(monkeypatch: p
 @pytest.mark.small_tables
 @given(st.lists(st.tuples(st.sampled_from(["", "web"]), st.sampled_from("abc"), st.sampled_from([0, 1, 2]))))
 def test_the_worst_state_is_that_of_the_worst_check(changes: list[tuple[str, str, int]]) -> None:
-    passing, faults = int(effects.PASSING), FailingChecks()
+    passing, faults = int(State.PASSING), FailingChecks()
     states: dict[str, dict[str, int]] = {"": {}, "web": {}}
     for owner, check_id, worse in changes:
         before = max([passing, *states[owner].values()])
