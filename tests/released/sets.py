@@ -4,14 +4,15 @@ STEADY = {
     "HTTP": ("smoke/test_http.py", "process/local/test_at_once.py"),
     "DNS": ("smoke/test_dns.py",),
     "gRPC": ("smoke/test_grpc.py",),
-    "commands": ("process/test_cli.py", "process/test_explain.py", "unit/cli/test_keys.py", "unit/cli/test_watch.py"),
+    "commands": ("process/test_cli.py", "process/test_explain.py", "unit/cli/kv/test_keys.py", "unit/cli/test_watch.py"),
     "Python client": ("process/client/test_agents.py", "process/client/test_sync.py", "unit/client/test_http.py"),
 }
 """What CI runs. These need only Python, and do not depend on the load."""
 
 COMMANDS = (
-    "access_control changes commands completion event explain grant init keyring_and_rtt keys main members move operator_raft proto query "
-    "rotate_token snapshot status up watch xds_bootstrap"
+    "acl/test_access_control acl/test_grant explain/test_explain kv/test_keys operations/test_rotate_token operations/test_snapshot "
+    "processes/test_up test_changes test_commands test_completion test_event test_init test_keyring_and_rtt test_main test_members "
+    "test_move test_operator_raft test_proto test_query test_status test_watch test_xds_bootstrap"
 )
 CLIENT = "arguments http locks settings stream watching"
 FURTHER = (
@@ -25,7 +26,7 @@ FURTHER = (
     "process/test_http.py",
     "process/testing/test_application.py",
     "process/testing/test_plugin.py",
-    *(f"unit/cli/test_{name}.py" for name in COMMANDS.split()),
+    *(f"unit/cli/{name}.py" for name in COMMANDS.split()),
     *(f"unit/client/test_{name}.py" for name in CLIENT.split()),
     "unit/client/serving/test_asgi.py",
 )
@@ -42,8 +43,8 @@ LEFT_OUT = (
     "unit/cli/test_main.py::test_catalog_is_the_role",
     "unit/cli/test_main.py::test_ctrl_c",
     "unit/cli/test_main.py::test_the_agent_and_the_roles",
-    "unit/cli/test_snapshot.py::test_inspect_reads_a_pipe",
-    "unit/cli/test_snapshot.py::test_save_puts_nothing_but_the_backup",
+    "unit/cli/operations/test_snapshot.py::test_inspect_reads_a_pipe",
+    "unit/cli/operations/test_snapshot.py::test_save_puts_nothing_but_the_backup",
     "unit/cli/test_status.py::test_a_backup_that_is_due",
     "unit/cli/test_status.py::test_a_dead_gateway",
     "unit/cli/test_status.py::test_a_script_finds_the_roles",
@@ -53,7 +54,7 @@ LEFT_OUT = (
     "unit/client/test_watching.py::test_settings_outlast_a_refused_token",
     "unit/client/test_watching.py::test_without_servers_choose",
     # Its arguments are too long for a process.
-    "unit/cli/test_keys.py::test_keys_are_written_in_transactions",
+    "unit/cli/kv/test_keys.py::test_keys_are_written_in_transactions",
     # These start version 0.3, as the same tests of this tree do.
     "process/keys/test_history.py::test_servers_agree_after_an_upgrade",
     "process/keys/test_undo.py::test_an_agent_of_version_0_3",
