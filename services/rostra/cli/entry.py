@@ -43,4 +43,5 @@ def _follow_locale() -> None:
     """Restarts the interpreter without its UTF-8 mode if the locale has another encoding, such as GBK. Arguments, file names and the
     terminal use that encoding, and the mode can only be chosen at the start."""
     if _locale.getencoding() not in ("UTF-8", "US-ASCII", "ANSI_X3.4-1968", "ASCII") and "utf8" not in sys._xoptions:
-        os.execv(sys.executable, [sys.executable, "-X", "utf8=0", *sys.orig_argv[1:]])  # noqa: S606
+        command = [sys.executable, "-P", "-X", "utf8=0", *sys.orig_argv[1:]]
+        os.execv(command[0], command)  # noqa: S606
