@@ -201,7 +201,7 @@ rostra.cli rostra.cli.entry rostra.cli.main rostra.cli.exits rostra.cli.flags ro
 rostra.cli.http_api rostra.cli.http_wire rostra.client rostra.client.errors rostra.client.settings
 rostra.connecting rostra.connecting.blocking rostra.connecting.keepalive rostra.connecting.rules
 """
-STANDARD = "__future__, binascii, collections.abc, contextlib, errno, gc, importlib, json, os, re, selectors, socket"
+STANDARD = "_locale, binascii, collections.abc, contextlib, errno, gc, importlib, json, os, re, selectors, socket"
 
 
 @pytest.mark.ci
