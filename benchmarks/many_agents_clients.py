@@ -206,7 +206,7 @@ class SimulatedAgent:
 
         while True:
             try:
-                await self._reader.wait((Topic(TopicKind.SERVICE, service),), take, timeout_s=WAIT_S)
+                await self._reader.wait((Topic(TopicKind.SERVICE, service),), Consistency.STALE, take, timeout_s=WAIT_S)
             except RostraError:
                 await asyncio.sleep(1.0)
 

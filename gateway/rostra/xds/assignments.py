@@ -213,7 +213,9 @@ class Assignments(Part):
         """Returns the view when it has changed, or after ``WAIT_S``. While no server responds, it keeps waiting."""
         while True:
             try:
-                return await reader.wait((topic,), lambda reading: self._state(key, topic, reading) != shared.seen, timeout_s=WAIT_S)
+                return await reader.wait(
+                    (topic,), Consistency.STALE, lambda reading: self._state(key, topic, reading) != shared.seen, timeout_s=WAIT_S
+                )
             except TokenUnchecked:
                 shared.endpoints, shared.seen = None, ()  # clients keep what they have, and new ones get nothing
             except Unavailable, Timeout, Busy:

@@ -112,6 +112,7 @@ from rostra.v1.registration_pb2_grpc import add_RegistrationServiceServicer_to_s
 from rostra.v1.secrets_pb2_grpc import add_SecretsServiceServicer_to_server
 from rostra.v1.sessions_pb2_grpc import add_SessionServiceServicer_to_server
 from rostra.v1.snapshot_pb2_grpc import add_SnapshotServiceServicer_to_server
+from rostra.views.outages import OutageRule
 from rostra.views.reader import CatalogWriter
 lazy from rostra.catalog.acl.leader import AccessLeader
 lazy from rostra.catalog.acl.replica import AccessReplica
@@ -293,6 +294,10 @@ class CatalogRole:
             token_watches=TokenWatches(self.access, lambda: self.driver.state.applied_index),
             driver=self.driver,
             reads=self.reads,
+            outages=OutageRule(
+                lambda: self.leadership.contact(0).is_healthy,
+                lambda: self.reads.wait_until_fresh(Consistency.DEFAULT, self.leadership.read_wait_s()),
+            ),
             writes=self.writes,
             leadership=self.leadership,
             leader=LeaderChannel(self._identity, self.leadership, self._connect, self._settings.hold_s),
@@ -433,6 +438,7 @@ class CatalogRole:
                 tasks.create_task(self.writes.run(), name="catalog: writes")
                 tasks.create_task(self._authors.run(), name="catalog: authors")
                 tasks.create_task(self.reads.run(), name="catalog: reads")
+                tasks.create_task(self._parts.outages.run(), name="catalog: outages")
                 tasks.create_task(self._tick(), name="catalog: clock")
                 tasks.create_task(self.console_servicer.unrun.measure(lambda: self.ready), name="catalog: unassigned checks")
                 tasks.create_task(self._keep_time(), name="catalog: time of the log")

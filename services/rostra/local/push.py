@@ -13,6 +13,7 @@ import math
 import random
 from collections import deque
 from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
+from functools import partial
 from itertools import chain, islice
 from typing import Final, NamedTuple
 
@@ -263,7 +264,9 @@ class Push:
         while True:
             try:
                 with acting_for(""):
-                    reading = await self._reader.wait((nonexistent,), lambda reading: reading.views[0].history != seen, timeout_s=WATCH_S)  # noqa: B023
+                    reading = await self._reader.wait(
+                        (nonexistent,), Consistency.STALE, partial(_has_other_history, seen), timeout_s=WATCH_S
+                    )
             except RostraError:
                 await asyncio.sleep(MIN_RETRY_PAUSE_S)
                 continue
@@ -289,7 +292,9 @@ class Push:
         while True:
             try:
                 with acting_for(self._credentials.for_node().secrets[0]):
-                    reading = await self._reader.wait((topic,), lambda reading: _snapshot_and_owner(reading) != seen, timeout_s=WATCH_S)  # noqa: B023
+                    reading = await self._reader.wait(
+                        (topic,), Consistency.STALE, partial(_has_other_snapshot_or_owner, seen), timeout_s=WATCH_S
+                    )
             except RostraError:
                 await asyncio.sleep(RETRY_S)
                 continue
@@ -543,6 +548,14 @@ def _drain(keys: deque[str]) -> Iterator[str]:
     while keys:
         yield keys[0]
         keys.popleft()
+
+
+def _has_other_history(seen: str, reading: Reading) -> bool:
+    return reading.views[0].history != seen
+
+
+def _has_other_snapshot_or_owner(seen: tuple[int, _NodeOwner] | None, reading: Reading) -> bool:
+    return _snapshot_and_owner(reading) != seen
 
 
 def _snapshot_and_owner(reading: Reading) -> tuple[int, _NodeOwner] | None:

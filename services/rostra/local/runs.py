@@ -198,7 +198,7 @@ class CheckRuns:
                     if self._checks.get(check_id) is entry:
                         entry.reported = outcome.status
                         self._on_alias_result(check_id, outcome)
-                    await self._reader.wait(topics, partial(_has_changed, target, outcome), timeout_s=WATCH_S)
+                    await self._reader.wait(topics, Consistency.STALE, partial(_has_changed, target, outcome), timeout_s=WATCH_S)
             except PermissionDenied as error:
                 entry.reported = None
                 advice = "Register the check again with a token that may read it."

@@ -11,6 +11,7 @@ In data flow order, from the catalog to a reader:
 ``one_shot_view``  the result of a read without a subscription, which replaces a view until the name is read again
 ``barriers``       many reads share one proof of freshness; ``applied_index`` waits until a log index is applied
 ``reads``          finds the view for a read, and holds the reads that wait
+``outages``        fails those reads if no leader confirms the views
 ``access``         what each token may see and do
 ``hub``            what the roles use, through the interfaces in ``reader``; with its ``limits`` and ``metrics``
 ``link_hub``       the hub of a linked cluster

@@ -5,13 +5,14 @@ exactly the requests that arrived before it was sent. Requests therefore gather 
 flight. For each consistency, there is one batch in flight and one that fills.
 
 If a barrier fails, or its stream breaks, it is sent again, and also serves the requests that arrived meanwhile. When the oldest request has
-waited for the hold time (the longest wait for a leader), all requests fail. New ones then fail immediately, until a leader is seen
-(``leaderless``).
+waited for the hold time (the longest wait for a leader), all requests fail. That is an *outage*: the caller refuses new requests
+until a leader is seen.
 
 This module has no clock and does no I/O: the caller passes ``now``, sends the barriers that ``take`` returns, and resolves the futures. The
 requests of a batch share one future.
 """
 
+import math
 import random
 from collections.abc import Callable, Iterator, Sequence
 
@@ -20,7 +21,7 @@ import msgspec
 from rostra.common.loop.back_off import BackOff
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.messages import BarrierRequest
-from rostra.errors import NoLeader
+from rostra.common.rpc.hold_time import MAX_READ_HOLD_S
 
 
 class Barrier(msgspec.Struct, frozen=True):
@@ -74,20 +75,24 @@ class Barriers[T]:
 
     def __init__(self, sequence: Iterator[int], rng: random.Random, hold_s: float, new_future: Callable[[], T]) -> None:
         self._sequence = sequence
-        self._hold_s = hold_s
+        self.hold_s = hold_s
+        """The hold time of a read."""
         self._new_future = new_future
         self._last_number = 0
         self._lanes = {mode: _Lane[T](mode, BackOff(rng)) for mode in (Consistency.DEFAULT, Consistency.CONSISTENT)}
-        self.leaderless = False
-        """Whether requests have timed out, and no leader was seen since. New requests then fail immediately."""
+        self.outage_since = math.inf
+        """Since when the request that found the current outage had waited; infinite if there is no outage."""
+
+    @property
+    def leaderless(self) -> bool:
+        """Whether requests have timed out, and no leader was seen since."""
+        return self.outage_since < math.inf
 
     def join(self, consistency: Consistency, now: float) -> T:
-        """Adds a request to the batch that fills, and returns its future. Raises ``NoLeader`` while it is known that there is no leader."""
-        if self.leaderless:
-            raise NoLeader
+        """Adds a request to the batch that fills, and returns its future."""
         lane = self._lanes[consistency]
         if lane.filling is None:
-            lane.filling = Batch(self._new_future(), now + self._hold_s)
+            lane.filling = Batch(self._new_future(), now + self.hold_s)
             lane.waiting.append(lane.filling)
         lane.filling.requests += 1
         return lane.filling.future
@@ -119,12 +124,12 @@ class Barriers[T]:
         index = get_index(consistency)
         if not index:
             return None
-        self.leaderless = False
+        self.leader_seen()
         return Barrier(consistency, index, sent_seq, next(self._sequence))
 
     def on_response(self, number: int, index: int) -> tuple[Barrier, list[T]] | None:
         """Handles the response to a barrier. Returns the proof and the futures that it resolves, or None if the barrier was abandoned."""
-        self.leaderless = False
+        self.leader_seen()
         lane = self._find(number)
         if lane is None:
             return None
@@ -151,15 +156,15 @@ class Barriers[T]:
             lane.retry_at = 0.0
 
     def leader_seen(self) -> None:
-        """Accepts requests again, because a leader is known."""
-        self.leaderless = False
+        """Ends an outage. Only the wait for the first leader may exceed ``MAX_READ_HOLD_S``, because no lock can depend on it."""
+        self.outage_since, self.hold_s = math.inf, min(self.hold_s, MAX_READ_HOLD_S)
 
     def expire(self, now: float) -> Sequence[T]:
         """Returns all futures if one of them has waited for the hold time. The caller fails them with ``NoLeader``."""
         deadline = self.deadline
         if deadline is None or deadline > now:
             return ()
-        self.leaderless = True
+        self.outage_since = min(self.outage_since, deadline - self.hold_s)
         return self.remove_all()
 
     def remove_all(self) -> Sequence[T]:

@@ -23,8 +23,8 @@ not fail if there is no catalog: it searches for one until cancelled. Call all m
   barrier. The first response for a name is not a full view yet (``rostra.views.one_shot_view``).
 - ``read`` supports every consistency. ``barrier`` and ``peek(topics, barrier)`` are the two halves of a read, for callers that serve many
   default reads in one callback. ``immediate_barrier`` is a shortcut if the leader is on this host.
-- ``wait`` calls ``changed`` once initially and after each change of the views. It uses no barrier. A blocking query that times out gets
-  fresh data from ``read``.
+- ``wait`` calls ``changed`` once initially and after each change of the views. It needs no barrier, but fails in an outage unless it is
+  stale (``rostra.views.outages``). A blocking query that times out gets fresh data from ``read``.
 - ``write`` returns when the views of this process show the write, or a second after it was applied.
 
 Views are shared and change in place. Use a ``Reading`` before the next await, and do not modify it. Do not keep views: the hub stops
@@ -69,6 +69,7 @@ from rostra.views.failover.home import Home
 from rostra.views.failover.upstreams import Upstream, Upstreams
 from rostra.views.limits import DEFAULT_LIMITS, HubLimits
 from rostra.views.metrics import BYTES, LIVE_TOPICS, count_request
+from rostra.views.outages import OutageRule
 from rostra.views.reader import CatalogWriter, InProcessTopics, ReadCallback, Reading
 from rostra.views.reads.node_names import NodeNames
 from rostra.views.reads.one_shot_reads import LATE_S, OneShotRead, OneShotReads
@@ -88,6 +89,8 @@ CACHE_FALLBACK_S: Final = (1.5, 0.5)
 applies while the hub has a server, which may only be busy. The second is counted from the loss of the server."""
 MAX_QUEUE_WAIT_S: Final = 60.0
 """How much longer than the hold time a read of keys or sessions may be queued behind other subscriptions."""
+LATE_REPORT_S: Final = 0.25
+"""How late a heartbeat may be before waiting reads ask the leader for a confirmation."""
 
 CATCH_UP_S: Final = 1.0
 """How long an applied write waits until the views of this process show it. A busy machine needs a part of this time; views without a server
@@ -143,7 +146,7 @@ class Hub:
         def connect(upstream: Upstream) -> CatalogStreamClient:
             return CatalogStreamClient(upstream.channel, identity, role, datacenter, access)
 
-        self.hold_s = hold_s
+        self._write_hold_s = hold_s
         # never idle: an idle hub gets rare heartbeats, but permissions must be revoked as soon as the server is lost
         if down_policy is DownPolicy.DENY:
             limits = replace(limits, idle_after_s=math.inf)
@@ -173,6 +176,7 @@ class Hub:
         self._watch_driver.on_hello, self._watch_driver.on_open = agreement.accept, agreement.adopt_mode
         self._write_driver.on_hello = agreement.check
         self._waiting_readers = WaitingReaders(self._find_views, lambda: self._watch_driver.barriers.in_flight_since)
+        self.outages = OutageRule(self._is_confirmed, lambda: asyncio.shield(self.barrier(Consistency.DEFAULT)))
         self._one_shot_reads = OneShotReads(self._watch_driver, self._one_shot_result, self._finish_slow_read)
         self._last_write_index = 0
         """The highest log index of any write made by this process."""
@@ -191,7 +195,9 @@ class Hub:
         CLIENT.set("")
         STEP.set(NO_STEP)
         try:
-            await run_until_first_ends(watch=self._watch_driver.run(), write=self._write_driver.run(), sweep=self._sweep())
+            await run_until_first_ends(
+                watch=self._watch_driver.run(), write=self._write_driver.run(), sweep=self._sweep(), outages=self.outages.run()
+            )
         finally:
             self._one_shot_reads.stop()
             self._waiting_readers.fail_all(NotReady("the catalog client has stopped"))
@@ -209,6 +215,18 @@ class Hub:
     def _loop(self) -> asyncio.AbstractEventLoop:
         """The event loop of the hub."""
         return asyncio.get_running_loop()
+
+    @property
+    def hold_s(self) -> float:
+        """How long a read waits for a leader."""
+        return self._watch_driver.barriers.hold_s
+
+    def has_outage_exceeded(self, hold_s: float) -> bool:
+        """Whether reads have found an outage, and it has lasted for ``hold_s``. A request with this hold time must then not wait."""
+        return self._watch_driver.has_outage_exceeded(hold_s)
+
+    def _is_confirmed(self) -> bool:
+        return self._loop.time() <= self._watch_driver.fresh_until + LATE_REPORT_S
 
     @property
     def ready(self) -> bool:
@@ -497,13 +515,15 @@ class Hub:
             )
         return await self._read_fresh(topics, consistency, asyncio.timeout_at(deadline), None)
 
-    async def wait(self, topics: Sequence[Topic], changed: Callable[[Reading], bool], *, timeout_s: float) -> Reading:
+    async def wait(
+        self, topics: Sequence[Topic], consistency: Consistency, changed: Callable[[Reading], bool], *, timeout_s: float
+    ) -> Reading:
         with self._activity.keep_active():
-            return await self._waiting_readers.wait(tuple(topics), changed, timeout_s)
+            return await self.outages.enforce(consistency, self._waiting_readers.wait(tuple(topics), changed, timeout_s))
 
     async def write(self, command: Command, *, request_id: bytes = b"", timeout_s: float | None = None) -> int:
         try:
-            index = await self._write(command, request_id or os.urandom(16), self.hold_s if timeout_s is None else timeout_s)
+            index = await self._write(command, request_id or os.urandom(16), self._write_hold_s if timeout_s is None else timeout_s)
         except RostraError as error:
             count_request(error)
             raise
@@ -594,7 +614,7 @@ class Hub:
                 # ``parts`` is set while a snapshot is still being received.
                 if any(source.parts is not None and not source.loaded for source in pins):
                     raise ViewLoading from None
-        return await self.wait(topics, lambda _: True, timeout_s=max(0.0, deadline - self._loop.time()))
+        return await self.wait(topics, Consistency.STALE, lambda _: True, timeout_s=max(0.0, deadline - self._loop.time()))
 
     def _default_time_limit(self, topics: Sequence[Topic], deadline: float) -> TimeLimit:
         """Returns the time limit for a read whose caller has set none."""

@@ -18,6 +18,7 @@ from rostra.common.model.topics import Topic
 from rostra.common.role_clients.messages import SnapshotPart
 from rostra.errors import RostraError
 from rostra.views.barriers import Barrier
+from rostra.views.outages import OutageRule
 from rostra.views.view import View
 
 
@@ -82,13 +83,18 @@ class Reader(Protocol):
         outdated, with its age in ``contact``."""
         ...
 
-    async def wait(self, topics: Sequence[Topic], changed: Callable[[Reading], bool], *, timeout_s: float) -> Reading:
-        """Returns the views as soon as ``changed`` returns True for them, or after ``timeout_s``."""
+    async def wait(
+        self, topics: Sequence[Topic], consistency: Consistency, changed: Callable[[Reading], bool], *, timeout_s: float
+    ) -> Reading:
+        """Returns the views as soon as ``changed`` returns True for them, or after ``timeout_s``. Unless ``consistency`` is stale, an
+        outage raises the error of ``read``."""
         ...
 
 
 class BarrierReader(Reader, Protocol):
     """A ``Reader`` that also splits default and consistent reads into two halves, so that one callback can serve all reads of a batch."""
+
+    outages: OutageRule
 
     def barrier(self, consistency: Consistency) -> asyncio.Future[Barrier]:
         """Returns the barrier for a default or consistent read that arrives now. All reads of a batch share the future: await it through

@@ -38,11 +38,13 @@ from rostra.views.metrics import count_request
 from rostra.views.streams.writes import NOT_APPLIED
 
 MAY_BE_APPLIED: Final = "the request was sent, but no result arrived in time; it may or may not have been applied"
+OUTAGE_HOLD_S: Final = 0.5
+"""How long a server may hold a read during an outage. The read is still sent, because it may be stale or for another datacenter."""
 
 
 class Servers(ServerChoice):
     """Routes requests to the current server of the hub ``views``, which chooses among ``catalogs``. A request waits up to ``hold_s`` for a
-    catalog and for a leader."""
+    catalog and for a leader; a read only for the hub's hold time. In an outage that has lasted as long, it is tried once."""
 
     def __init__(self, catalogs: Upstreams, views: Hub, hold_s: float, rng: random.Random) -> None:
         self.hold_s = hold_s
@@ -52,16 +54,27 @@ class Servers(ServerChoice):
         self._views = views
         self._rng = rng
 
+    @property
+    def _read_hold_s(self) -> float:
+        return min(self.hold_s, self._views.hold_s)
+
     def is_known(self) -> bool:
         """Whether the hub is connected to a catalog."""
         return self._views.connection is not None
 
-    async def connection(self, deadline: float | None = None) -> Connection:
-        """Waits for a catalog, as every write does, because an agent that has just started has none yet."""
+    async def connection(self) -> Connection:
+        """Waits for a catalog, as every read does, because an agent that has just started has none yet."""
         self._views.mark_used()
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout_at(deadline or asyncio.get_running_loop().time() + self.hold_s):
-                return await self._views.connected()
+        hold_s = self._read_hold_s
+        return self._views.connection or await self._connected(hold_s, asyncio.get_running_loop().time() + hold_s)
+
+    async def _connected(self, hold_s: float, deadline: float) -> Connection:
+        if not self._views.has_outage_exceeded(hold_s):
+            # A request with a longer hold time than that of reads outlasts an outage, as a stale read does.
+            consistency = Consistency.STALE if hold_s > self._read_hold_s else Consistency.DEFAULT
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout_at(deadline):
+                    return await self._views.outages.enforce(consistency, self._views.connected())
         raise self._views.no_leader_error()
 
     async def call_with_retries[T](self, attempt: Attempt[T], repeat: RetryPolicy) -> T:
@@ -79,11 +92,13 @@ class Servers(ServerChoice):
         if repeat is RetryPolicy.AT_EACH_SERVER:
             return await self._try_each_server(attempt)
         clock = asyncio.get_running_loop().time
-        deadline = clock() + self.hold_s
+        hold_s = self._read_hold_s if repeat is RetryPolicy.FREELY else self.hold_s
+        is_read_in_outage = repeat is RetryPolicy.FREELY and self._views.has_outage_exceeded(hold_s)
+        deadline = clock() + (OUTAGE_HOLD_S if is_read_in_outage else hold_s)
         back_off, may_be_applied = None, False
         try:
             while True:
-                connection = self._views.connection or await self.connection(deadline)
+                connection = self._views.connection or await self._connected(hold_s, deadline)
                 try:
                     response = attempt(connection.upstream.channel, deadline - clock())
                     if repeat is RetryPolicy.NEVER:  # it cannot be repeated, so it waits unless the server falls silent
@@ -103,6 +118,8 @@ class Servers(ServerChoice):
                         may_be_applied |= repeat is RetryPolicy.WITH_ID
                     if isinstance(error, NoLeader):
                         await self._wait_for_leader(deadline)
+                    if self._views.has_outage_exceeded(hold_s):
+                        raise
                     back_off = back_off or BackOff(self._rng)
                     await asyncio.sleep(min(back_off.next_delay_s(), deadline - clock()))
                     if isinstance(error, NoPath) or clock() >= deadline:

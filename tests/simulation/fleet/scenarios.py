@@ -159,7 +159,7 @@ class _Agent:
 
     async def _watch(self, topic: Topic) -> None:
         """Returns when the topic changes."""
-        await self._hub.wait([topic], lambda reading: reading.views[0].index > 1, timeout_s=3600)
+        await self._hub.wait([topic], Consistency.STALE, lambda reading: reading.views[0].index > 1, timeout_s=3600)
 
     async def _watch_own_node(self) -> None:
         IS_BACKGROUND.set(True)

@@ -369,6 +369,8 @@ class Hub:
     def _ask(self, read: Read) -> None:
         try:
             read.subscriptions = [read.pins.add(self.subscriptions.get_or_add(topic, self.world.now)) for topic in read.topics]
+            if self.barriers.leaderless:
+                raise NoLeader
             read.ticket = self.barriers.join(Consistency.DEFAULT, self.world.now)
         except NoLeader, Busy:
             read.give_up()

@@ -106,7 +106,9 @@ class Catalog:
         self._known.update(topics)
         return Reading(tuple(self._view(topic) for topic in topics), self.contact, consistency)
 
-    async def wait(self, topics: Sequence[Topic], changed: Callable[[Reading], bool], *, timeout_s: float) -> Reading:
+    async def wait(
+        self, topics: Sequence[Topic], consistency: Consistency, changed: Callable[[Reading], bool], *, timeout_s: float
+    ) -> Reading:
         raise NotImplementedError
 
     def _view(self, topic: Topic) -> View:

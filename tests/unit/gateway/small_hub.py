@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import contextlib
+import math
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
 from functools import cached_property, partial
 
@@ -33,6 +34,7 @@ from rostra.common.role_clients.gossip import GossipStatus, KeyAction, KeyChange
 from rostra.common.role_clients.snapshot import SavedSnapshot
 from rostra.errors import BadRequest, Conflict, NoLeader, NoPath, NotFound, RostraError
 from rostra.views.barriers import Barrier
+from rostra.views.outages import OutageRule
 from rostra.views.reader import Reading
 from rostra.views.view import View
 
@@ -49,6 +51,8 @@ class SmallHub:
 
     def __init__(self) -> None:
         self.leader = True
+        self.hold_s = math.inf
+        self.outages = OutageRule(lambda: self.leader, lambda: self.barrier(Consistency.DEFAULT))
         self.failure: RostraError | None = None
         self.hold_barriers = False
         self.knows_at_once = False
@@ -112,6 +116,9 @@ class SmallHub:
             self.changes += 1
         return view
 
+    def has_outage_exceeded(self, hold_s: float) -> bool:
+        return False
+
     def mark_used(self) -> None:
         pass
 
@@ -148,7 +155,9 @@ class SmallHub:
         assert reading is not None
         return reading
 
-    async def wait(self, topics: Sequence[Topic], changed: Callable[[Reading], bool], *, timeout_s: float) -> Reading:
+    async def wait(
+        self, topics: Sequence[Topic], consistency: Consistency, changed: Callable[[Reading], bool], *, timeout_s: float
+    ) -> Reading:
         done = asyncio.Event()
 
         def check() -> None:

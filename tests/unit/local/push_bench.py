@@ -78,7 +78,7 @@ class Cluster:
         self.snapshot_number += 1
         self.news.set()
 
-    async def wait(self, topics: Sequence[Topic], changed: Callable[[Any], bool], *, timeout_s: float) -> Any:
+    async def wait(self, topics: Sequence[Topic], consistency: Consistency, changed: Callable[[Any], bool], *, timeout_s: float) -> Any:
         while not changed(reading := SimpleNamespace(views=(View(self.catalog.values(), self.snapshot_number, self.history),))):
             self.watched = self.snapshot_number
             self.news.clear()

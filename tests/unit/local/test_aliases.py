@@ -44,7 +44,7 @@ class Target(Cluster):
         reading.views[0].index = 1
         return reading
 
-    async def wait(self, topics, changed, *, timeout_s):
+    async def wait(self, topics, consistency, changed, *, timeout_s):
         while not changed(await self.read(topics, None)):
             self.news.clear()
             await self.news.wait()

@@ -58,7 +58,7 @@ class Views:
         entries = list(self.entries)
         return SimpleNamespace(views=(SimpleNamespace(values=lambda: entries, index=self.index),))
 
-    async def wait(self, topics: Sequence[Topic], changed: Callable[[Any], bool], *, timeout_s: float) -> Any:
+    async def wait(self, topics: Sequence[Topic], consistency: Consistency, changed: Callable[[Any], bool], *, timeout_s: float) -> Any:
         while not changed(await self.read(topics, Consistency.STALE)):
             self.moved.clear()
             await self.moved.wait()

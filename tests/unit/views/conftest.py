@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
+from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import NODES, SERVICES, Topic
 from rostra.errors import RostraError
 from rostra.views.failover.upstreams import FixedUpstreams, Upstream
@@ -22,7 +23,7 @@ from .fake_catalog import IDENTITY, FakeCatalog, FakeCluster
 
 async def subscribed(hub: Hub, topic: Topic) -> View:
     """Returns the view of a topic that is subscribed. A first read of a service or node would only be a one-shot read."""
-    return (await hub.wait([topic], lambda _: True, timeout_s=60.0)).views[0]
+    return (await hub.wait([topic], Consistency.STALE, lambda _: True, timeout_s=60.0)).views[0]
 
 
 class World:
@@ -68,7 +69,7 @@ class World:
         async def wait() -> None:
             IS_BACKGROUND.set(True)
             with contextlib.suppress(RostraError):
-                await hub.wait([topic], lambda _: False, timeout_s=1e6)
+                await hub.wait([topic], Consistency.STALE, lambda _: False, timeout_s=1e6)
 
         self._hubs.append(asyncio.create_task(wait()))
 

@@ -1,6 +1,7 @@
 """The part of a hub that ``Servers`` needs. A test moves it to another catalog."""
 
 import asyncio
+import math
 from collections.abc import Sequence
 
 from rostra.common.model.consistency import Consistency
@@ -8,6 +9,7 @@ from rostra.errors import NoServers, RostraError
 from rostra.views.failover.connection import Connection
 from rostra.views.failover.core import Reason
 from rostra.views.failover.upstreams import Upstream
+from rostra.views.outages import OutageRule
 from tests.support.waiting import until
 
 
@@ -17,6 +19,8 @@ class Views:
     def __init__(self) -> None:
         self.upstream = "first"
         self.home = None
+        self.hold_s = math.inf
+        self.outages = OutageRule(lambda: True, lambda: self.barrier(Consistency.DEFAULT))
         self.upstreams: Sequence[Upstream] = ()
         self.asked, self.has_leader = asyncio.Event(), asyncio.Event()
         self.has_leader.set()
@@ -37,6 +41,9 @@ class Views:
 
     def mark_used(self) -> None:
         pass
+
+    def has_outage_exceeded(self, hold_s: float) -> bool:
+        return False
 
     def no_leader_error(self) -> RostraError:
         return NoServers(())

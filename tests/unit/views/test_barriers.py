@@ -6,7 +6,6 @@ import random
 import pytest
 
 from rostra.common.model.consistency import Consistency
-from rostra.errors import NoLeader
 from rostra.views.barriers import Barriers
 
 HOLD_S = 7.0
@@ -81,17 +80,16 @@ def test_a_barrier_whose_stream_broke_is_sent_again_at_once_on_the_next(barriers
     assert barriers.on_response(old, 3) is None, "an answer to the old one means nothing"
 
 
-def test_after_the_hold_time_everybody_is_given_up_and_new_requests_are_refused_until_a_leader_is_seen(barriers: Barriers[int]) -> None:
+def test_after_the_hold_time_everybody_is_given_up_and_the_outage_lasts_until_a_leader_is_seen(barriers: Barriers[int]) -> None:
     first = barriers.join(Consistency.DEFAULT, 0.0)
     send(barriers, 0.0)
     second = barriers.join(Consistency.CONSISTENT, 6.0)
     assert barriers.deadline == HOLD_S
     assert barriers.expire(6.9) == ()
     assert barriers.expire(7.0) == [first, second]
-    with pytest.raises(NoLeader):
-        barriers.join(Consistency.DEFAULT, 7.1)
+    assert (barriers.leaderless, barriers.outage_since) == (True, 0.0)
     barriers.leader_seen()
-    barriers.join(Consistency.DEFAULT, 7.2)
+    assert not barriers.leaderless
 
 
 def test_a_server_is_given_the_time_that_the_requests_have(barriers: Barriers[int]) -> None:

@@ -291,7 +291,7 @@ async def test_waiters_are_woken_once_by_their_own_change_and_never_by_others(wo
         asked += 1
         return len(reading.views[0]) == 2
 
-    waiters = [asyncio.create_task(hub.wait([WEB], two, timeout_s=30)) for _ in range(1000)]
+    waiters = [asyncio.create_task(hub.wait([WEB], Consistency.STALE, two, timeout_s=30)) for _ in range(1000)]
     await asyncio.sleep(0)
     assert asked == 1000, "once at the start"
     world.cluster.register("n2", "api")
@@ -306,14 +306,14 @@ async def test_waiters_are_woken_once_by_their_own_change_and_never_by_others(wo
 async def test_a_wait_that_times_out_gives_the_views_as_they_are(world: World) -> None:
     await world.add_catalog()
     hub = await world.add_hub()
-    reading = await hub.wait([NODES], lambda _: False, timeout_s=0.02)
+    reading = await hub.wait([NODES], Consistency.STALE, lambda _: False, timeout_s=0.02)
     assert len(reading.views[0]) == 0
 
 
 async def test_a_wait_sees_a_service_appear(world: World) -> None:
     await world.add_catalog()
     hub = await world.add_hub()
-    waiter = asyncio.create_task(hub.wait([WEB], lambda reading: len(reading.views[0]) > 0, timeout_s=30))
+    waiter = asyncio.create_task(hub.wait([WEB], Consistency.STALE, lambda reading: len(reading.views[0]) > 0, timeout_s=30))
     await asyncio.sleep(0)
     assert not waiter.done()
     world.cluster.register("n1", "web")
@@ -325,11 +325,11 @@ async def test_a_wait_sees_a_service_vanish_and_come_back(world: World) -> None:
     world.cluster.register("n1", "web")
     hub = await world.add_hub()
     await hub.read([WEB], DEFAULT)
-    gone = asyncio.create_task(hub.wait([WEB], lambda reading: not reading.views[0].values(), timeout_s=30))
+    gone = asyncio.create_task(hub.wait([WEB], Consistency.STALE, lambda reading: not reading.views[0].values(), timeout_s=30))
     await asyncio.sleep(0)
     world.cluster.deregister("n1", "web")
     await gone
-    back = asyncio.create_task(hub.wait([WEB], lambda reading: bool(reading.views[0].values()), timeout_s=30))
+    back = asyncio.create_task(hub.wait([WEB], Consistency.STALE, lambda reading: bool(reading.views[0].values()), timeout_s=30))
     await asyncio.sleep(0)
     world.cluster.register("n1", "web")
     await back
@@ -339,7 +339,7 @@ async def test_what_a_waiter_raises_is_its_own_trouble(world: World) -> None:
     await world.add_catalog()
     hub = await world.add_hub()
     with pytest.raises(ZeroDivisionError):
-        await hub.wait([NODES], lambda _: bool(1 // 0), timeout_s=30)
+        await hub.wait([NODES], Consistency.STALE, lambda _: bool(1 // 0), timeout_s=30)
     await hub.read([NODES], DEFAULT)
 
 
@@ -359,7 +359,9 @@ async def test_topics_that_are_waited_on_do_not_give_way_and_take_no_slot(world:
     for name in "abcd":
         world.cluster.register("n1", name)
     hub = await world.add_hub(limits=HubLimits(max_topics=1))
-    waiter = asyncio.create_task(hub.wait([service_topic("a")], lambda reading: len(reading.views[0]) == 2, timeout_s=30))
+    waiter = asyncio.create_task(
+        hub.wait([service_topic("a")], Consistency.STALE, lambda reading: len(reading.views[0]) == 2, timeout_s=30)
+    )
     await asyncio.sleep(0)
     for name in "bcd":
         await subscribed(hub, service_topic(name))
@@ -382,7 +384,7 @@ async def test_a_hub_that_stops_refuses_all_who_wait(world: World) -> None:
     hub: Hub = await world.add_hub()
     catalog.barrier_gate.clear()
     read = asyncio.create_task(hub.read([NODES], DEFAULT))
-    wait = asyncio.create_task(hub.wait([NODES], lambda _: False, timeout_s=30))
+    wait = asyncio.create_task(hub.wait([NODES], Consistency.STALE, lambda _: False, timeout_s=30))
     await until(lambda: len(catalog.barriers) == 1)
     await world.close_hubs()
     for waiting in (read, wait):

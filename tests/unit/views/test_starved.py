@@ -53,7 +53,8 @@ async def seconds_to_leave(world: World, hub: Hub) -> float:
 
 @pytest.mark.parametrize("turn_s", [0.1, 0.5, 2.0])
 @in_virtual_time
-async def test_a_hub_with_a_slow_loop_gets_a_server_and_another_if_that_falls_silent(turn_s: float) -> None:
+async def test_a_hub_with_a_slow_loop_gets_a_server_and_another_if_that_falls_silent(turn_s: float, monkeypatch) -> None:
+    monkeypatch.setattr("rostra.views.barriers.MAX_READ_HOLD_S", 600.0)
     async with running() as (world, hub):
         with slow_turns(turn_s):
             assert len((await hub.read([WEB], Consistency.DEFAULT)).views[0]) == 1

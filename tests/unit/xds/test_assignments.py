@@ -50,7 +50,9 @@ class Views:
             raise NoLeader
         return Reading((self.view,), self.contact, consistency)
 
-    async def wait(self, topics: Sequence[Topic], changed: Callable[[Reading], bool], *, timeout_s: float) -> Reading:
+    async def wait(
+        self, topics: Sequence[Topic], consistency: Consistency, changed: Callable[[Reading], bool], *, timeout_s: float
+    ) -> Reading:
         self.waits.put_nowait(self.refusal)
         if self.refusal is not None:
             raise self.refusal

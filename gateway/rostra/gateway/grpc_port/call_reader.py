@@ -67,8 +67,8 @@ class CallReader(ABC):
         self._token = TOKEN.get()
         self._permissions = EVERYBODY
         self._topics = self._permissions.scope_topics((topic,))
-        self._is_watch = False
-        """Whether losing the leader interrupts a wait. A blocking read keeps waiting instead."""
+        self._reports_outages = False
+        """Whether this is a stale watch, which tells its client when an outage starts and ends. Other watches fail instead."""
         self.is_partitioned = False
         """Whether the last state sent to a stale watch had no leader."""
         self._interruption: asyncio.Timeout | None = None
@@ -83,12 +83,10 @@ class CallReader(ABC):
             await self._hub.callers.permissions(self._secret)
 
     def check(self, *, has_leader: bool, is_partitioned: bool) -> None:
-        """Interrupts the wait if the call must read again. Without a leader, a silent watch would wrongly suggest that nothing has changed.
-        A stale watch is interrupted only when an outage has outlasted the hold time (``is_partitioned``), and when that outage is over."""
-        must_read = not has_leader
-        if self._consistency is Consistency.STALE:
-            must_read = has_leader if self.is_partitioned else is_partitioned
-        if (must_read and self._is_watch) or not self._has_same_permissions():
+        """Interrupts the wait if the call must read again. A stale watch must when an outage has outlasted the hold time
+        (``is_partitioned``), and when that outage is over."""
+        must_read = has_leader if self.is_partitioned else is_partitioned
+        if (must_read and self._reports_outages) or not self._has_same_permissions():
             self._interrupt()
 
     @property
@@ -122,7 +120,8 @@ class CallReader(ABC):
                     return reading
 
     async def _wait(self, changed: Callable[[Reading], bool], timeout_s: float) -> Reading | None:
-        """Returns the reading for which ``changed`` is true. Returns None after a timeout or an interruption."""
+        """Returns the reading for which ``changed`` is true. Returns None after a timeout or an interruption. Raises in an outage,
+        unless the call is stale."""
         if not self._has_same_permissions():
             return None
         with suppress(TimeoutError, NotReady):
@@ -130,7 +129,7 @@ class CallReader(ABC):
                 stop_listening = self._permissions.listen(self._interrupt)
                 self._waiting.add(self)
                 try:
-                    reading = await self._hub.wait(self._topics, changed, timeout_s=timeout_s)
+                    reading = await self._hub.wait(self._topics, self._consistency, changed, timeout_s=timeout_s)
                 except RostraError:
                     if self._has_same_permissions():
                         raise

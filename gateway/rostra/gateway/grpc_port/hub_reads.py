@@ -34,8 +34,8 @@ class HubReader(CallReader):
             reading = await self._wait(lambda each: _version(each) != self._version, MAX_WAIT_S)
         reading = reading or await self._read(subscribes=True)
         self._version = _version(reading)
-        self._is_watch = True
-        self.is_partitioned = self._consistency is Consistency.STALE and not reading.contact.known_leader
+        self._reports_outages = self._consistency is Consistency.STALE
+        self.is_partitioned = self._reports_outages and not reading.contact.known_leader
         return self._state(reading)
 
     async def read(self, options: common_pb2.ReadOptions) -> ServiceState:

@@ -38,7 +38,6 @@ class KeyWatch(CallReader):
     def __init__(self, waiting: WaitingCalls, feeds: KeyFeeds, request: WatchKeysRequest, resume: ResumeAtCatalog) -> None:
         topic = keys_topic(request.key) if request.with_prefix else key_topic(request.key)
         super().__init__(waiting, topic, Consistency.DEFAULT, request.header.timeout_ms)
-        self._is_watch = True
         self._feeds = feeds
         self._request = request
         self._resume = resume

@@ -13,7 +13,8 @@ from typing import Final
 
 from rostra.common.loop.deadlines import Deadlines
 from rostra.common.loop.time_slices import TimeSlice
-from rostra.errors import Busy, RostraError
+from rostra.common.model.consistency import Consistency
+from rostra.errors import Busy, NoLeader, NoPath, NoServers, RostraError
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.reads import Reads
 from rostra.gateway.reads.resultsets import ResultSet
@@ -52,7 +53,7 @@ class ParkedQuery:
 
 
 class _WaitGroup:
-    """All queries that wait for the same response, and the task that watches it."""
+    """All queries that wait for the same response with the same consistency, and the task that watches it."""
 
     def __init__(self, parking: Parking, read: Read) -> None:
         self._parking = parking
@@ -74,7 +75,7 @@ class _WaitGroup:
 
     def close(self) -> None:
         """Stops the watch. Called when no query is left."""
-        self._parking.forget(self._results)
+        self._parking.forget(self._read)
         watch, self._watch = self._watch, None  # breaks a reference cycle: a cancelled task holds its frames, which hold this object
         if watch is not None and watch is not asyncio.current_task():
             watch.cancel()
@@ -82,8 +83,10 @@ class _WaitGroup:
     async def _run(self) -> None:
         while self._parked:
             try:
-                reading = await self._parking.reads.reader.wait(self._read.topics, self._any_due, timeout_s=WATCH_RENEWAL_S)
-            except Busy:  # no memory for the view; each query reads once more, and gets the error
+                reading = await self._parking.reads.reader.wait(
+                    self._read.topics, self._read.consistency, self._any_due, timeout_s=WATCH_RENEWAL_S
+                )
+            except Busy, NoLeader, NoServers, NoPath:  # no memory for the view, or an outage; each query reads again, and gets the error
                 await self._wake_all(list(self._parked), None)
             except RostraError:
                 await asyncio.sleep(RETRY_S)
@@ -117,15 +120,15 @@ class Parking:
     def __init__(self, reads: Reads, spawn: Callable[..., asyncio.Task[None]]) -> None:
         self.reads = reads
         self.spawn = spawn
-        self._groups: dict[ResultSet, _WaitGroup] = {}
+        self._groups: dict[tuple[ResultSet, Consistency], _WaitGroup] = {}
         self._deadlines: Deadlines[ParkedQuery] = Deadlines(lambda parked: parked.wake(None, {}))
 
     def park(self, read: Read, wake: Wake) -> ParkedQuery:
         """Parks a query until its response is due or it times out. Raises ``Busy`` if too many are parked."""
         self.reads.query_slots.acquire()
-        group = self._groups.get(read.results)
+        group = self._groups.get((read.results, read.consistency))
         if group is None:
-            group = self._groups[read.results] = _WaitGroup(self, read)
+            group = self._groups[read.results, read.consistency] = _WaitGroup(self, read)
         parked = ParkedQuery(group, read.options.index, wake)
         group.add(parked)
         self._deadlines.add(parked, asyncio.get_running_loop().time() + self.reads.wait_s(read))
@@ -136,6 +139,6 @@ class Parking:
         self._deadlines.discard(parked)
         self.reads.query_slots.release()
 
-    def forget(self, results: ResultSet) -> None:
+    def forget(self, read: Read) -> None:
         """Removes the group for a response that no query waits for any more."""
-        self._groups.pop(results, None)
+        self._groups.pop((read.results, read.consistency), None)

@@ -266,7 +266,7 @@ class Reads:
         if may_block and read.options.index:
             blocking = catalog.ReadOptions(read.consistency, read.options.index, max(self.wait_s(read), 0.001), read.filter_text)
             with self.query_slots, suppress(Unavailable):  # if the server is lost, the next one responds without blocking
-                found = await self._lists.list(listing.selection, blocking)
+                found = await self.reader.outages.enforce(read.consistency, self._lists.list(listing.selection, blocking))
         options = catalog.ReadOptions(read.consistency, filter=read.filter_text)
         found = found or await self._lists.list(listing.selection, options)
         return None if found is None else await self._catalog_list_response(read, listing, found)
@@ -402,7 +402,7 @@ class Reads:
         until = asyncio.get_running_loop().time() + self.wait_s(read)
         with self.query_slots, suppress(NotReady):  # the hub may have released the node list, which resolves a node ID
             while (left_s := until - asyncio.get_running_loop().time()) > 0:
-                reading = await self.reader.wait(read.topics, may_be_due, timeout_s=left_s)
+                reading = await self.reader.wait(read.topics, read.consistency, may_be_due, timeout_s=left_s)
                 await self.slices.refreshed(read, reading.views)
                 if results.is_due(index):
                     return reading

@@ -172,7 +172,7 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
         with suppress(TimeoutError):
             async with asyncio.timeout(messages.requested_wait_s(request.wait_for_service)):
                 while await read() == known:
-                    await self._reads.changed(Topic(TopicKind.SERVICE, known.name))
+                    await self._reads.changed(Consistency.DEFAULT, Topic(TopicKind.SERVICE, known.name))
         return agent_pb2.WaitForLocalServiceResponse(service=await read())
 
 

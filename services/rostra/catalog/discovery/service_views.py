@@ -9,7 +9,7 @@ from weakref import WeakValueDictionary
 
 from rostra.catalog.discovery.reads import last_change
 from rostra.catalog.serving.parts import CatalogParts
-from rostra.catalog.serving.read_service import FreshReads, timeout_s
+from rostra.catalog.serving.read_service import FreshReads
 from rostra.catalog.store.topic_types import instance_entry
 from rostra.catalog.store.topic_walks import capture_instances
 from rostra.catalog.store.visibility import CATALOG, visible_set
@@ -94,10 +94,9 @@ class StoreReader:
         self._shared = views.of(self.topic)
 
     async def next(self) -> ServiceState:
-        await self.changed.wait()
+        await self._reads.outages.enforce(self.consistency, self.changed.wait())
         await take_turn("service watch")
         self.changed.clear()
-        await self._reads.wait_for_leader(self.consistency, timeout_s(self._request.header))
         caller = await self._access.caller()
         await self._shared.update()
         may_hide = may_hide_instances(caller, service=self._request.service)

@@ -7,6 +7,7 @@ applied to be that fresh. The state's *age* is the time since it was last known 
 
 import asyncio
 import contextlib
+import math
 import random
 from collections.abc import Callable
 from typing import Final
@@ -16,6 +17,7 @@ from rostra.catalog.driver.state_age import REPORT_S, StateAge
 from rostra.common.loop.back_off import BackOff
 from rostra.common.model.consistency import Contact
 from rostra.common.role_clients.consensus import ConsensusClient, Leadership
+from rostra.common.rpc.hold_time import MAX_READ_HOLD_S
 from rostra.errors import RostraError
 from rostra.views.applied_index import AppliedIndex
 
@@ -38,6 +40,7 @@ class LeadershipWatch:
         self._applied = applied
         self._age = StateAge(is_remote=consensus.in_process_log is None)
         self._is_connected = False
+        self._had_leader = False
         self._reported_at = clock()
         self._leaderless_since: float | None = clock()
         self._listeners: set[Callable[[], None]] = set()
@@ -102,6 +105,10 @@ class LeadershipWatch:
             return hold_s
         return max(0.0, self._leaderless_since + hold_s - self._clock())
 
+    def read_wait_s(self) -> float:
+        """Returns the longest time for which a client's read may wait for a leader now, however long the hold time is."""
+        return self.leader_wait_s(MAX_READ_HOLD_S) if self._had_leader else math.inf
+
     def listen(self, listener: Callable[[], None]) -> Callable[[], None]:
         """Calls ``listener`` when the leader, the term or this server's role changes. Returns a function that removes the listener."""
         self._listeners.add(listener)
@@ -111,7 +118,7 @@ class LeadershipWatch:
         old, self.current, self._reported_at, self._is_connected = self.current, leadership, self._clock(), True
         self._age.add_report(leadership.needed_index, leadership.last_contact_ms / 1000, self._applied().index, self._reported_at)
         if leadership.leader:
-            self._leaderless_since = None
+            self._leaderless_since, self._had_leader = None, True
         elif self._leaderless_since is None:
             self._leaderless_since = self._clock()
         if _leader_of(old) != _leader_of(leadership):

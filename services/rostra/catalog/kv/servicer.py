@@ -265,7 +265,6 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
                     # A progress message assures the client that it has missed nothing, so a fresh read must confirm that first.
                     if is_confirmed := progress.is_due:
                         await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))
-                    await self._reads.wait_for_leader(Consistency.DEFAULT, timeout_s(request.header))
                     caller, scope = await self._authorize_watch(request)
                     may_hide = request.with_prefix and may_hide_keys(caller, request.key)
                     can_resume = position.cluster_id == scope and self._is_in_log(position, publisher.index)
@@ -292,7 +291,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
                     if is_confirmed and progress.is_due:
                         yield keys_pb2.WatchKeysResponse(progress=True, position=position, may_hide=may_hide)
                         progress.restart()
-                    await progress.wait_for(changed)
+                    await self._reads.outages.enforce(Consistency.DEFAULT, progress.wait_for(changed))
         finally:
             stop_listening()
 

@@ -16,6 +16,7 @@ from rostra.catalog.federation.datacenters import DatacenterRouter
 from rostra.catalog.serving.leader_channel import LeaderChannel
 from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.identity import Identity
+from rostra.views.outages import OutageRule
 
 
 class CatalogParts(Struct, frozen=True, kw_only=True):
@@ -32,6 +33,8 @@ class CatalogParts(Struct, frozen=True, kw_only=True):
     """Applies the log, and holds the state."""
     reads: ReadRounds
     """Waits until the driver's state is fresh enough for a read."""
+    outages: OutageRule
+    """Fails the reads that wait for a change in an outage."""
     writes: CommandWriter
     """Proposes commands. It checks no permissions."""
     leadership: LeadershipWatch

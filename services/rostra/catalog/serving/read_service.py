@@ -7,6 +7,7 @@ yet.
 """
 
 import asyncio
+import math
 from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from typing import Final
@@ -26,9 +27,14 @@ CONFIRMED: Final = Contact(known_leader=True)
 
 
 class FreshReads:
-    """Makes the driver's state as fresh as a read requires. After each method, read the state before the next await."""
+    """Makes the driver's state as fresh as a read requires. After each method, read the state before the next await.
 
-    def __init__(self, parts: CatalogParts) -> None:
+    With ``for_writes``, the reads only authorize writes, and so may wait for the whole hold time.
+    """
+
+    def __init__(self, parts: CatalogParts, *, for_writes: bool = False) -> None:
+        self.outages = parts.outages
+        self._for_writes = for_writes
         self._access = parts.access
         self._driver = parts.driver
         self._reads = parts.reads
@@ -38,6 +44,8 @@ class FreshReads:
         """Returns when the state is fresh enough, without yielding to the event loop if it already is. Raises ``NoLeader``."""
         read_index = self._reads.local_read_index(consistency)
         if not 0 < read_index <= self._driver.applied.index:
+            if not self._for_writes:
+                timeout_s = min(self._leadership.read_wait_s(), math.inf if timeout_s is None else timeout_s)
             await self._reads.wait_until_fresh(consistency, timeout_s, read_index)
         if not self._driver.cluster_id:
             raise Unavailable("the catalog has not been loaded yet")
@@ -90,28 +98,29 @@ class FreshReads:
                         await self._access.caller()  # a token that is unknown or was deleted is refused now, not after minutes
                         if index() > seen:
                             break
-                        await self.changed(*topics())
+                        await self.changed(consistency, *topics())
             except TimeoutError:
                 await self.wait(consistency, timeout_s)
         return self.meta(index(), consistency)
 
-    async def changed(self, *topics: Topic) -> None:
-        """Waits until one of the topics, or the caller's permissions, may have changed.
+    async def changed(self, consistency: Consistency, *topics: Topic) -> None:
+        """Waits until one of the topics, or the caller's permissions, may have changed. Raises in an outage, unless the read is stale.
 
         Also returns when the caller's token expires, because its record is removed only later.
         """
         with suppress(TimeoutError):
             async with asyncio.timeout(self._access.recheck_in_s()):
-                await self._driver.publications.changed((*topics, ACCESS_TOPIC))
+                await self.outages.enforce(consistency, self._driver.publications.changed((*topics, ACCESS_TOPIC)))
 
     @asynccontextmanager
     async def notify_on_change(self, event: asyncio.Event, *topics: Topic) -> AsyncGenerator[None]:
-        """Sets ``event`` whenever one of the topics, a permission or the leader changes during the block. For use by watches."""
+        """Sets ``event`` whenever one of the topics, a permission or the leader changes during the block. A watch awaits the event through
+        ``outages``, because its silence would imply that nothing has changed."""
 
         async def wake() -> None:
             while True:
                 event.set()
-                await self.changed(*topics)
+                await self.changed(Consistency.STALE, *topics)
 
         stop_listening = self._leadership.listen(event.set)
         try:
@@ -120,11 +129,6 @@ class FreshReads:
                 yield
         finally:
             stop_listening()
-
-    async def wait_for_leader(self, consistency: Consistency, timeout_s: float | None) -> None:
-        """Calls ``wait`` if no leader is known. A watch must then fail, because its silence would imply that nothing has changed."""
-        if not self._leadership.current.leader:
-            await self.wait(consistency, timeout_s)
 
     def contact_after_wait(self, consistency: Consistency) -> Contact:
         """Returns the freshness of a response that is read right after ``wait``. Unless the read is stale, the leader has just confirmed

@@ -34,7 +34,7 @@ class ClientWrites:
         self._access = parts.access
         self._audit = parts.audit
         self._driver = parts.driver
-        self._reads = FreshReads(parts)
+        self._reads = FreshReads(parts, for_writes=True)
         self._writes = parts.writes
 
     async def write(self, command: Command, header: common_pb2.RequestHeader) -> int:

@@ -202,7 +202,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
                 caller = await self._access.caller()
                 for command in commands:
                     check_command(command, caller, self._state.store)
-                await self._reads.changed()
+                await self._reads.changed(Consistency.STALE)
         except RostraError as error:
             candidate.leave(error)
 

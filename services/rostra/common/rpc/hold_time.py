@@ -6,6 +6,10 @@ from typing import Final
 HOLD_S: Final = 7.0
 """The default, the same as Consul's."""
 
+MAX_READ_HOLD_S: Final = 7.0
+"""The longest hold time of a read, once its process has had a leader. A failed read is how a lock client learns of a partition, and a rival
+can hold its lock after 20 s: 5 s for gossip, and the lock delay. Noticing the outage takes up to 5 s, and the client's retries 6 s."""
+
 RESPONSE_MARGIN_S: Final = 3.0
 
 

@@ -276,6 +276,7 @@ class _StreamCall:
         self._responses: Pipe[Any] = Pipe(channel._stream_limit or STREAM_LIMIT)
         self._outcome = _Outcome()
         self._feeder: asyncio.Task[None] | None = None
+        self._task: asyncio.Task[None] | None = None  # ``__del__`` also runs if the request is refused
         incoming = channel._unwrap(channel._prepare_request(request)) if request is not None else _Requests(channel, self._requests)
         serving = _serve(channel, method, behaviour, incoming, timeout, metadata, self._requests, self._responses, self._outcome)
         self._task = asyncio.get_running_loop().create_task(serving, name="in-process stream")

@@ -134,7 +134,7 @@ class ExternalDriver:
         while True:
             try:
                 with acting_for(self._settings.token()):
-                    reading = await self._reader.wait(topics, partial(_differs, seen), timeout_s=WATCH_S)
+                    reading = await self._reader.wait(topics, Consistency.STALE, partial(_differs, seen), timeout_s=WATCH_S)
                     seen = _version(reading)
                     await on_change(reading)
             except RostraError as error:

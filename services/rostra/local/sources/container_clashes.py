@@ -74,7 +74,7 @@ class Clashes:
                         _report(kind, texts)
                 if groups:
                     with acting_for(self._secret()):
-                        await self._reader.wait((SERVICES,), partial(_has_new_index, index), timeout_s=RETRY_S)
+                        await self._reader.wait((SERVICES,), Consistency.STALE, partial(_has_new_index, index), timeout_s=RETRY_S)
             except RostraError as error:
                 log.debug("failed to compare containers with the catalog", extra={"reason": error})
             await asyncio.sleep(PAUSE_S)

@@ -65,11 +65,13 @@ class LimitedReader:
                 if permissions.is_current:
                     return reading
 
-    async def wait(self, topics: Sequence[Topic], changed: Callable[[Reading], bool], *, timeout_s: float) -> Reading:
+    async def wait(
+        self, topics: Sequence[Topic], consistency: Consistency, changed: Callable[[Reading], bool], *, timeout_s: float
+    ) -> Reading:
         clock = asyncio.get_running_loop().time
         deadline = clock() + timeout_s
 
         async def wait(permissions: TokenPermissions) -> Reading:
-            return await self._reader.wait(permissions.scope_topics(topics), changed, timeout_s=max(0.0, deadline - clock()))
+            return await self._reader.wait(permissions.scope_topics(topics), consistency, changed, timeout_s=max(0.0, deadline - clock()))
 
         return await self._callers.while_current(self._secret(), wait)

@@ -114,9 +114,9 @@ class _Token:
 
 class TokenWatch:
     """The watched tokens of a hub. ``history`` tracks the log that the hub follows; its name changes with a rollback or rebuild of the
-    cluster. ``hold_s`` is how long a request waits for a leader."""
+    cluster. ``hold_s`` returns how long a read waits for a leader."""
 
-    def __init__(self, driver: Driver, history: FollowedLog, hold_s: float) -> None:
+    def __init__(self, driver: Driver, history: FollowedLog, hold_s: Callable[[], float]) -> None:
         self._hold_s = hold_s
         self._driver = driver
         self._history = history
@@ -172,7 +172,7 @@ class TokenWatch:
         if token is None or is_fresh or not token.is_known:
             token = self._start_lookup(secret)
             try:
-                async with timeout_in_steps(self._timeout_steps(timeout_s, self._hold_s if waits_for_server else timeout_s)):
+                async with timeout_in_steps(self._timeout_steps(timeout_s, self._hold_s() if waits_for_server else timeout_s)):
                     await self._resolve(token, is_fresh)
             except TimeoutError:
                 raise self._driver.no_leader_error() from None
@@ -316,7 +316,7 @@ class TokenWatch:
         """Whether there is a server, or this process may only be starting or moving to another one."""
         if not self._driver.upstream and self._no_server_since is None:
             self._no_server_since = now
-        return self._no_server_since is None or now < self._no_server_since + self._hold_s
+        return self._no_server_since is None or now < self._no_server_since + self._hold_s()
 
     async def _resolve(self, token: _Token, is_fresh: bool) -> None:
         if not is_fresh:

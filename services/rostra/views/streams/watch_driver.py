@@ -88,7 +88,6 @@ class WatchDriver:
         home: Home | None,
     ) -> None:
         self._connect = connect
-        self._hold_s = hold_s
         self._limits = limits
         sequence = itertools.count(1)  # numbers the events on all streams, see Subscriptions.covers
         self.subscriptions = Subscriptions(
@@ -97,7 +96,7 @@ class WatchDriver:
         self.subscriptions.clock = lambda: self._loop.time()
         self._confirmations = self.subscriptions.confirmations
         """Tracks which cached one-shot responses the server has confirmed. Only those are served in an outage."""
-        self.tokens = TokenWatch(self, self.subscriptions.history, hold_s)
+        self.tokens = TokenWatch(self, self.subscriptions.history, lambda: self.barriers.hold_s)
         self.barriers: Barriers[asyncio.Future[Barrier]] = Barriers(sequence, rng, hold_s, lambda: self._loop.create_future())
         self._returning = ReturningClients(lambda: self.barriers.unsent)
         """Briefly delays the next barrier for clients that were just served, because they often send their next request immediately."""
@@ -197,9 +196,19 @@ class WatchDriver:
         future = self.barriers.join(consistency, now)
         if not self.barriers.in_flight(consistency):
             self._to_send.set()
-        if self._expiry is None:
-            self._expiry = self._loop.call_at(now + self._hold_s, self._expire)
+        if self._expiry is None or self._expiry.when() > now + self.barriers.hold_s:  # the hold time shrinks with the first leader
+            self._schedule_expiry()
         return future
+
+    def _schedule_expiry(self) -> None:
+        if self._expiry is not None:
+            self._expiry.cancel()
+        deadline = self.barriers.deadline
+        self._expiry = None if deadline is None else self._loop.call_at(deadline, self._expire)
+
+    def has_outage_exceeded(self, hold_s: float) -> bool:
+        """Whether reads have found an outage, and it has lasted for ``hold_s``. A request with this hold time must then not wait."""
+        return self.barriers.leaderless and self._loop.time() >= self.barriers.outage_since + hold_s
 
     def immediate_barrier(self, consistency: Consistency, requests: int) -> Barrier | None:
         """Returns a barrier for ``requests`` reads that have already arrived, if that needs no message: the catalog is in this process, or
@@ -293,7 +302,7 @@ class WatchDriver:
 
     def _probe(self) -> None:
         """Sends a barrier that no request waits for, to check the server."""
-        if self._stream is not None and not (self.barriers.leaderless or self.barriers.in_flight(Consistency.DEFAULT)):
+        if self._stream is not None and not self.barriers.in_flight(Consistency.DEFAULT):
             self._join(Consistency.DEFAULT)
 
     def wake(self) -> None:
@@ -337,7 +346,7 @@ class WatchDriver:
         if not self.subscriptions.lists_live:  # barriers are not sent yet, but the server is sending
             barrier_sent_at = self._failover.moved_at if depth else None
         elif deadline is not None:
-            oldest_at = min(oldest_at, deadline - self._hold_s)
+            oldest_at = min(oldest_at, deadline - self.barriers.hold_s)
         return Demand(
             is_idle=self.activity.is_idle,
             has_waiters=has_waiters,
@@ -479,15 +488,15 @@ class WatchDriver:
         # A busy server is often behind for a moment. That is no fault while it goes on applying the log.
         if (replace(contact, barrier_problem="") if contact.applied_index > self._contact.applied_index else contact).is_healthy:
             self.fresh_until = self._loop.time() + max(REPORT_S, contact.next_within_ms / 1000)
+            self.barriers.leader_seen()
         # A server's reports do not reflect the barriers that it served in-process. The views never go back, so ``caught_up`` stays set.
         self._contact = replace(contact, caught_up=True) if self._contact.caught_up and not contact.caught_up else contact
         self._reported_at, self.ready = self._loop.time(), True
         self._clock_check.compare(time.time() - contact.clock_ms / 1000 if contact.clock_ms else 0.0, self._reported_at)
         self.failover_driver.on_report(contact, self._reported_at)
-        if contact.known_leader:
-            self.barriers.leader_seen()
-            if self.subscriptions.history.unconfirmed_index:
-                self._probe()  # the response shows whether the server lags, or its log was rolled back
+        # The response shows whether a server with a fault can serve reads again, and whether the server lags or its log was rolled back.
+        if contact.known_leader and (self.barriers.leaderless or self.subscriptions.history.unconfirmed_index):
+            self._probe()
 
     async def _receive(self, stream: WatchStream, upstream: Upstream, event: WatchEvent) -> None:
         while True:
@@ -610,15 +619,12 @@ class WatchDriver:
         tally.reads += served
 
     def _expire(self) -> None:
-        self._expiry = None
         waiting = self.barriers.depth
         expired = self.barriers.expire(self._loop.time())
         metrics.CLIENT.count("client.rpc.failed", waiting - self.barriers.depth)
         for future in expired:
             _fail(future, self.no_leader_error())
-        deadline = self.barriers.deadline
-        if deadline is not None:
-            self._expiry = self._loop.call_at(deadline, self._expire)
+        self._schedule_expiry()
 
 
 def _fail(future: asyncio.Future[Barrier] | asyncio.Future[None], error: RostraError) -> None:

@@ -65,8 +65,7 @@ class WriteDriver:
     def _enqueue(self, prepared: EncodedCommand, timeout_s: float) -> PendingWrite[EncodedCommand, WriteFuture]:
         if self._stopped:
             raise NotReady("the catalog client has stopped")
-        # Reads have already timed out waiting for a leader, and none was seen since.
-        if self._watch_driver.barriers.leaderless:
+        if self._watch_driver.has_outage_exceeded(timeout_s):
             raise self._watch_driver.no_leader_error()
         self._watch_driver.mark_needed()
         loop = asyncio.get_running_loop()

@@ -4,6 +4,7 @@ import asyncio
 import gc
 import weakref
 
+from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import NODES
 from rostra.views.access.limited_reader import LimitedReader
 from tests.support.virtual_time import in_virtual_time
@@ -16,7 +17,7 @@ from .site import SECRETS
 async def test_a_cancelled_wait_with_a_token_leaves_no_cycle(tmp_path):
     async with at_follower(tmp_path, SMALL) as site, site.agent("client") as agent:
         reader = LimitedReader(agent.hub, agent.hub.callers, lambda: SECRETS["narrow"])
-        task = weakref.ref(asyncio.create_task(reader.wait((NODES,), lambda reading: False, timeout_s=600)))
+        task = weakref.ref(asyncio.create_task(reader.wait((NODES,), Consistency.STALE, lambda reading: False, timeout_s=600)))
         await asyncio.sleep(2)
         gc.disable()
         try:

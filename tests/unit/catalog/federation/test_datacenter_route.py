@@ -147,7 +147,7 @@ async def test_the_view_of_a_hub_with_only_one_catalog_follows_the_majority(faul
         def shows(address):
             return lambda reading: [entry.value.node.address for entry in reading.views[0].entries()] == [address]
 
-        assert shows("10.9.0.1")(await hub.wait([WEB], shows("10.9.0.1"), timeout_s=1.0))
+        assert shows("10.9.0.1")(await hub.wait([WEB], Consistency.STALE, shows("10.9.0.1"), timeout_s=1.0))
         await asyncio.sleep(30.0 if is_idle else 0.3)
         both.write(web_at("10.9.0.2"), but=break_source(both, fault))
         await asyncio.sleep(WITHIN_S)

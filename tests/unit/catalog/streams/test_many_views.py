@@ -63,7 +63,7 @@ def keys(view: View) -> list[str]:
 
 
 def watch(hub: Hub, topic: Topic, index: int) -> asyncio.Task[Any]:
-    return asyncio.create_task(hub.wait((topic,), lambda reading: reading.views[0].index > index, timeout_s=60.0))
+    return asyncio.create_task(hub.wait((topic,), Consistency.STALE, lambda reading: reading.views[0].index > index, timeout_s=60.0))
 
 
 def bytes_of(name: str) -> float:

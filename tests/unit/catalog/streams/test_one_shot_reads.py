@@ -122,8 +122,8 @@ async def test_a_watch_goes_on_from_an_answer_and_misses_no_change(bench: Bench,
     topics, reader = (Topic(TopicKind.SERVICE, service),), bench.reader()
     before = await bench.read(service)
     async with asyncio.timeout(60):
-        assert nodes_in(await reader.wait(topics, lambda _: True, timeout_s=60)) == before
-        waiter = asyncio.create_task(reader.wait(topics, lambda reading: "n2" in nodes_in(reading), timeout_s=60))
+        assert nodes_in(await reader.wait(topics, Consistency.STALE, lambda _: True, timeout_s=60)) == before
+        waiter = asyncio.create_task(reader.wait(topics, Consistency.STALE, lambda reading: "n2" in nodes_in(reading), timeout_s=60))
         await bench.register("n2", service)
         assert nodes_in(await waiter) == [*before, "n2"]
     assert bench.published == {service}
@@ -261,7 +261,7 @@ async def test_a_view_goes_on_when_the_token_of_its_subscription_ends(bench: Ben
     view = (await reader.read((NODES,), DEFAULT)).views[0]
     sizes: list[int] = []
     view.listen(lambda: sizes.append(len(view)))
-    waiter = asyncio.create_task(reader.wait((NODES,), lambda reading: "n2" in nodes_in(reading), timeout_s=60))
+    waiter = asyncio.create_task(reader.wait((NODES,), Consistency.STALE, lambda reading: "n2" in nodes_in(reading), timeout_s=60))
     await spoil(bench, twin, how, monkeypatch)
     with pytest.raises(PermissionDenied) if how == "deleted" else contextlib.nullcontext():
         assert nodes_in(await bench.reader(twin.secret_id).read((NODES,), DEFAULT)) == []

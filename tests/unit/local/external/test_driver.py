@@ -16,6 +16,7 @@ from rostra.catalog.core.registrations import deregister, register
 from rostra.catalog.store.moment import Moment
 from rostra.catalog.store.store import Store
 from rostra.common.model.catalog import EXTERNAL_NODE, Check, CheckDefinition, Deregistration, HealthStatus, Node, Registration, Service
+from rostra.common.model.consistency import Consistency
 from rostra.common.model.keys import Transaction
 from rostra.common.model.runners import RUNNER_CHECK, RUNNER_CHECK_NAME, RUNNER_SERVICE, RUNNERS
 from rostra.common.model.topics import NODES, Entry, Topic, TopicKind
@@ -83,7 +84,7 @@ class Servers:
             raise NoLeader
         return SimpleNamespace(views=[self.views[topic] for topic in topics])
 
-    async def wait(self, topics: Sequence[Topic], changed: Callable[[Any], bool], *, timeout_s: float) -> Any:
+    async def wait(self, topics: Sequence[Topic], consistency: Consistency, changed: Callable[[Any], bool], *, timeout_s: float) -> Any:
         reading = SimpleNamespace(views=[self.views[topic] for topic in topics])
         while not changed(reading):  # noqa: ASYNC110 - a watch may wake late
             await asyncio.sleep(2)

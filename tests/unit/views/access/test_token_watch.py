@@ -35,7 +35,7 @@ class Server:
     def __init__(self) -> None:
         self.mark_needed = lambda: None
         self.history = FollowedLog()
-        self.watch = TokenWatch(self, self.history, 100.0)
+        self.watch = TokenWatch(self, self.history, lambda: 100.0)
         self.changed: list[str] = []
         self.watch.on_change = self.changed.append
         self.watched: dict[int, str] = {}

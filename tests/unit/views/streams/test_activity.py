@@ -45,7 +45,7 @@ async def running(down_policy: DownPolicy | None = None) -> AsyncGenerator[tuple
         await hub.read([WEB], Consistency.DEFAULT)
         await hub.write(Deregistration("none"))
         world.hold(hub, WEB)
-        await hub.wait([WEB], lambda _: False, timeout_s=1.0)
+        await hub.wait([WEB], Consistency.STALE, lambda _: False, timeout_s=1.0)
         catalog = world.serving()
         catalog.next_within_ms = LONGEST_MS
         await asyncio.sleep(IDLE_S + 1.0)
@@ -109,7 +109,7 @@ REQUESTS: Sequence[tuple[Callable[[Hub], Awaitable[Any]], float]] = (
     (lambda hub: hub.read([WEB], Consistency.DEFAULT), 1.0),
     (lambda hub: hub.write(Deregistration("none")), 1.0),
     (lambda hub: hub.read([WEB], Consistency.STALE), 1.5),
-    (lambda hub: hub.wait([WEB], lambda _: False, timeout_s=1.5), 1.5),
+    (lambda hub: hub.wait([WEB], Consistency.STALE, lambda _: False, timeout_s=1.5), 1.5),
 )
 
 
@@ -131,7 +131,7 @@ async def test_a_request_makes_an_idle_hub_leave_a_paused_server(ask: Callable[[
 async def test_a_blocking_read_keeps_the_hub_in_use_unless_it_is_in_the_background(*, is_background: bool) -> None:
     async with running() as (_, hub, catalog):
         IS_BACKGROUND.set(is_background)
-        await hub.wait([WEB], lambda _: False, timeout_s=3 * IDLE_S)
+        await hub.wait([WEB], Consistency.STALE, lambda _: False, timeout_s=3 * IDLE_S)
         assert catalog.paces[:3] == ([LONGEST_MS] if is_background else [LONGEST_MS, 0])
 
 

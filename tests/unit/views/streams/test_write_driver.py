@@ -20,8 +20,8 @@ class Stream:
 
     def __init__(self):
         self.writes = Writes(1000)
-        barriers = SimpleNamespace(leaderless=False)
-        self.driver = WriteDriver(None, SimpleNamespace(writes=self.writes, barriers=barriers, mark_needed=lambda: None), random.Random(1))
+        watch_driver = SimpleNamespace(writes=self.writes, has_outage_exceeded=lambda _: False, mark_needed=lambda: None)
+        self.driver = WriteDriver(None, watch_driver, random.Random(1))
         self.sizes = []
         self.tasks = [asyncio.create_task(work(self)) for work in (self.driver._send, self.driver._receive)]
         self._unanswered = []
