@@ -22,7 +22,6 @@ from rostra.catalog.federation.datacenters import in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
-from rostra.catalog.sessions.election import Candidate
 from rostra.catalog.sessions.expiry import SessionExpiry
 from rostra.catalog.store.store import fold
 from rostra.catalog.store.visibility import sees_session
@@ -47,6 +46,7 @@ from rostra.common.rpc.pages import RAISED_BYTES, NamedPage
 from rostra.common.text.durations import format_go_duration, parse_duration
 from rostra.errors import BadRequest, NotReady, RostraError
 from rostra.v1 import common_pb2, sessions_pb2, sessions_pb2_grpc
+from rostra.views.elections.candidate import Candidate
 
 RENEW_TIMEOUT_S: Final = 2.0
 """How long the leader may take to respond to a renewal that another server forwards."""

@@ -5,11 +5,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from rostra.catalog.sessions import election
-from rostra.catalog.sessions.election import Candidate
 from rostra.common.model.keys import KeyOperation, KeyValue, KeyVerb
 from rostra.common.model.sessions import Session
 from rostra.errors import Conflict, NoLeader, NotFound
+from rostra.views.elections import candidate as election
+from rostra.views.elections.candidate import Candidate
 from tests.unit.client.virtual_agent import OUTAGES, WAY_S, Outage, now, sweep
 
 pytestmark = pytest.mark.ci

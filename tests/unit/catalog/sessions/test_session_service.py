@@ -329,7 +329,7 @@ async def test_a_destroyed_session_ends_the_candidacy(ready: World) -> None:
 
 
 async def test_who_cannot_renew_stops_leading_before_its_session_ends(ready: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("rostra.catalog.sessions.election.parse_duration", lambda text: 30.0)
+    monkeypatch.setattr("rostra.views.elections.candidate.parse_duration", lambda text: 30.0)
     one = Candidacy(ready, b"one", session=in_session())
     await one.start()
     await one.until(lambda response: response.leads)
