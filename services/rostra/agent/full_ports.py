@@ -1,4 +1,4 @@
-"""Reports the ports that are at their connection limit, as a metric and as a trouble (a problem that ``rostra status`` shows).
+"""Reports the ports that are at their limit of connections or calls, as a metric and as a trouble (a problem that ``rostra status`` shows).
 
 gRPC refuses connections silently, so this module counts the connections to the gRPC ports itself.
 """
@@ -23,7 +23,7 @@ REPORT_DURATION_S: Final = 15.0
 PAUSE_FACTOR: Final = 100
 """The pause after counting, as a multiple of the time that it took. Counting thousands of connections takes tens of milliseconds."""
 
-_FULL = Gauge("rostra_port_full", "Whether the port was at its connection limit within the last 15 s", ["port"])
+_FULL = Gauge("rostra_port_full", "Whether the port was at its limit of connections or calls within the last 15 s", ["port"])
 
 
 async def watch_ports() -> None:

@@ -17,22 +17,13 @@ from grpc import aio
 from rostra.common.listener.rate_limited_methods import OPERATIONS
 from rostra.common.listener.rates import Operation
 from rostra.common.role_clients.calls import RetryPolicy
-from rostra.common.rpc.batches.limits import URGENT
-from rostra.common.rpc.long_calls import forwarded_wait_s
 from rostra.common.rpc.status import DETAIL_KEY, error_from_rpc, rpc_from_error
-from rostra.errors import Busy, RostraError, Unavailable, UnknownOutcome
+from rostra.errors import RostraError, Unavailable, UnknownOutcome
 from rostra.views.failover.connection import Connection
 from rostra.views.failover.core import Reason
 from rostra.views.servers import MAY_BE_APPLIED, Servers
 from rostra.views.streams.writes import NOT_APPLIED
 
-MAX_STREAMS: Final = 500
-MAX_CALLS: Final = 300
-"""Maximum concurrent streams and unary calls. They share a connection with the agent's own requests, and a server accepts 1000 on it."""
-RESERVED_CALLS: Final = 200
-"""The part of ``MAX_CALLS`` that blocking reads cannot take."""
-MAX_RENEWALS: Final = 100
-"""Further calls that only session renewals may use, so that a flood of writes cannot starve them."""
 _LOST: Final = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED)
 
 
@@ -41,9 +32,6 @@ class ServerChannel:
 
     def __init__(self, servers: Servers) -> None:
         self._servers = servers
-        self._calls = _CallSlots(MAX_CALLS, "calls")
-        self._renewals = _CallSlots(MAX_RENEWALS, "additional session renewals")
-        self._streams = _CallSlots(MAX_STREAMS, "streams and blocking reads")
 
     def unary_unary(self, path: str) -> Any:
         return partial(self._call_unary, path)
@@ -56,8 +44,8 @@ class ServerChannel:
 
     @asynccontextmanager
     async def admit_stream(self) -> AsyncGenerator[Connection]:
-        """Counts one stream, and waits for a server."""
-        with _as_status(), self._streams.acquire():
+        """Waits for a server."""
+        with _as_status():
             yield await self._servers.connection()
 
     async def _call_unary(self, path: str, request: bytes, *, timeout: float, **options: Any) -> Any:
@@ -75,41 +63,11 @@ class ServerChannel:
                 raise
 
         is_read = OPERATIONS.get(path) is Operation.READ
-        with _as_status(), self._slots_for(path, request).acquire():
+        with _as_status():
             try:
                 return await self._servers.call_with_retries(attempt, RetryPolicy.FREELY if is_read else RetryPolicy.NEVER)
             except Unavailable as error:  # applications retry a call after this status
                 raise error if is_read or isinstance(error, NOT_APPLIED) else UnknownOutcome(MAY_BE_APPLIED) from None
-
-    def _slots_for(self, path: str, request: bytes) -> _CallSlots:
-        """Returns the slots that a call counts against. A session renewal gets an extra slot if all others are taken. Blocking reads last
-        for minutes, so they must leave ``RESERVED_CALLS`` free for writes; beyond that, they count as streams."""
-        if path in URGENT and self._calls.is_full:
-            return self._renewals
-        if self._calls.free <= RESERVED_CALLS and forwarded_wait_s(path, request):
-            return self._streams
-        return self._calls
-
-
-class _CallSlots:
-    def __init__(self, limit: int, what: str) -> None:
-        self.free = limit
-        self._refusal = f"this agent forwards at most {limit} {what} concurrently: use another agent, or a server"
-
-    @property
-    def is_full(self) -> bool:
-        return not self.free
-
-    @contextmanager
-    def acquire(self) -> Generator[None]:
-        """Holds one slot. Raises ``Busy`` if none is free."""
-        if not self.free:
-            raise Busy(self._refusal)
-        self.free -= 1
-        try:
-            yield
-        finally:
-            self.free += 1
 
 
 class _Stream:

@@ -18,7 +18,6 @@ from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Callab
 from typing import Any, Final
 
 from grpc import aio
-from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.common.loop.until_first_ends import run_until_first_ends
@@ -45,15 +44,7 @@ UNUSED_BARRIER_INTERVAL_S: Final = 5.0
 """Pause between two barriers of an unused route."""
 OPEN_TIMEOUT_S: Final = 3.0
 """Time that a new route may take for TCP, TLS, the server's first message and its first barrier."""
-CALLS_PER_CHANNEL: Final = 900
-"""A server accepts 1000 calls on one connection, and queues further ones."""
 _POLL_INTERVAL_S: Final = 0.02
-
-
-class _Channel(Struct, eq=False):
-    channel: aio.Channel
-    calls: int = 0
-    """Calls and streams that are open on it."""
 
 
 class DatacenterRoute:
@@ -76,8 +67,10 @@ class DatacenterRoute:
         self._failover = self._driver.failover
         self._upstreams: Sequence[Upstream] = ()
         """The servers that are alive in the WAN pool."""
-        self._channels: dict[str, list[_Channel]] = {}
-        """The channels to each server, by address. The first also carries the route's own stream."""
+        self._channels: dict[str, aio.Channel] = {}
+        """The channel to each server, by address."""
+        self._calls = 0
+        """The number of forwarded calls and streams that are open."""
         self._connections: dict[str, Connection] = {}
         """For each server address, the handle that aborts the forwarded calls when the route leaves that server."""
         self._barrier_numbers = itertools.count(1)
@@ -131,8 +124,8 @@ class DatacenterRoute:
         """Sets the addresses of the living servers. Errors from ``connect`` propagate."""
         for address in addresses:
             if address not in self._channels:
-                self._channels[address] = [_Channel(self._connect(address))]
-        self._upstreams = [Upstream(address, self._channels[address][0].channel) for address in addresses]
+                self._channels[address] = self._connect(address)
+        self._upstreams = [Upstream(address, self._channels[address]) for address in addresses]
 
     @contextlib.asynccontextmanager
     async def choose_server(self) -> AsyncGenerator[tuple[Connection, aio.Channel]]:
@@ -154,19 +147,16 @@ class DatacenterRoute:
 
     @contextlib.contextmanager
     def channel_to(self, address: str) -> Generator[aio.Channel]:
-        """Yields a channel with room for one more call. Raises ``NoPath`` if the server is gone."""
-        channels = self._channels.get(address)
-        if channels is None:
+        """Yields the channel for one call, which keeps the route in use. Raises ``NoPath`` if the server is gone."""
+        if (channel := self._channels.get(address)) is None:
             raise NoPath
-        if (free := next((each for each in channels if each.calls < CALLS_PER_CHANNEL), None)) is None:
-            channels.append(free := _Channel(self._connect(address)))
         self._note_use()
-        free.calls += 1
+        self._calls += 1
         try:
-            yield free.channel
+            yield channel
         finally:
             self._note_use()
-            free.calls -= 1
+            self._calls -= 1
 
     async def noting_use(self, requests: AsyncIterable[Any]) -> AsyncIterator[Any]:
         """Yields the requests of a forwarded stream. Each counts as a use of the route."""
@@ -211,8 +201,7 @@ class DatacenterRoute:
             self.is_closed |= self._is_unused() and not self.is_kept
 
     def _is_unused(self) -> bool:
-        has_calls = any(each.calls for channels in self._channels.values() for each in channels)
-        return not has_calls and self._clock() >= self._used_at + UNUSED_S
+        return not self._calls and self._clock() >= self._used_at + UNUSED_S
 
     def _pause_s(self) -> float:
         return UNUSED_BARRIER_INTERVAL_S if self._is_unused() else BARRIER_INTERVAL_S
@@ -221,8 +210,8 @@ class DatacenterRoute:
         gone = self._channels.keys() - keep
         for address in gone:
             self._leave(address, Reason.SILENT)
-        for each in [each for address in gone for each in self._channels.pop(address)]:
-            await each.channel.close()
+        for channel in [self._channels.pop(address) for address in gone]:
+            await channel.close()
 
     def _leave(self, address: str, reason: Reason) -> None:
         if (connection := self._connections.pop(address, None)) is not None:

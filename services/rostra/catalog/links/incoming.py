@@ -24,7 +24,7 @@ from rostra.errors import Busy, NotReady, PermissionDenied, RostraError
 from rostra.v1.catalog_stream_pb2 import WatchRequest
 
 MAX_SHARED_CALLS: Final = 5000
-"""Maximum number of open calls of all links together. It is half the server port's limit, because agents and Raft also need that port."""
+"""Maximum number of open calls of all links together. It is half the server port's limit for each kind, because agents also need it."""
 RESERVED_CALLS: Final = 16
 """Each link may have this many calls regardless of the others, so that its routes stay up."""
 

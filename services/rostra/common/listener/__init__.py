@@ -3,6 +3,7 @@
 ``grpc_listener``       serves gRPC methods on ports and unix sockets
 ``who_may_call``        who may call each method at each kind of listener; ``gate`` enforces it
 ``intake``              limits the requests that a port reads before it has authorized them; ``intake_turns`` is its queue
+``call_limits``         limits the open calls of a port, separately for each kind of call
 ``link_rules``          the methods and fields that may cross a link between clusters
 ``addressee``           refuses a call that is meant for another node or role
 ``failed_logins``       limits the rate of failed logins

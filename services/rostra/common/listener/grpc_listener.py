@@ -18,6 +18,7 @@ from msgspec import Struct
 
 from rostra.common.listener import intake
 from rostra.common.listener.addressee import Recipient
+from rostra.common.listener.call_limits import MAX_CALLS, CallLimits
 from rostra.common.listener.intake_turns import ExemptionCheck
 from rostra.common.listener.reflection import reflection_handlers
 from rostra.common.listener.traced_calls import traced_handler
@@ -46,19 +47,23 @@ log = logging.getLogger("rostra.rpc")
 
 STOP_GRACE_S: Final = 0.2
 FINISH_S: Final = 2.0
-MAX_CALLS: Final = 10_000
-"""The maximum number of calls in progress. As many again can wait for the event loop to accept them."""
+CALLS_PER_CONNECTION: Final = 1000
+ENTRY_PORTS: Final = ("grpc", "server")
+"""The ports at which calls enter a node, and which therefore apply ``CallLimits``. All other listeners serve the node's own processes."""
+MAX_ENTRY_CALLS: Final = 4 * MAX_CALLS
+"""gRPC's own limit at an entry port. It leaves room for the calls that ``CallLimits`` never refuses, and for those whose request has not
+arrived yet."""
+MAX_ROLE_CALLS: Final = 3 * MAX_ENTRY_CALLS
+"""gRPC's own limit at any other listener. It leaves room for the calls of both entry ports, the HTTP API and the processes themselves."""
 OWNER_ONLY: Final = Ownership(mode=0o600)
 
 _OPTIONS: Final = (
     ("grpc.max_receive_message_length", MAX_MESSAGE_BYTES),
     ("grpc.max_send_message_length", MAX_RESPONSE_BYTES),
-    ("grpc.max_concurrent_streams", 1000),
+    ("grpc.max_concurrent_streams", CALLS_PER_CONNECTION),
     # A client may start its next call before the server has freed the last one. By default, gRPC refuses such calls.
     ("grpc.http.overload_protection", 0),
-    # By default, gRPC fails calls with CANCELLED once 1,000 wait to be accepted, and each one that has waited for 30 s.
-    ("grpc.server.max_pending_requests", MAX_CALLS),
-    ("grpc.server.max_pending_requests_hard_limit", MAX_CALLS),
+    # By default, gRPC fails each call with CANCELLED that has waited for 30 s to be accepted.
     ("grpc.server_max_unrequested_time_in_server", 3600),
     # Clients ping every 10 s (channels.py), also on a stream on which they send no messages. By default gRPC closes such connections after
     # 40 s.
@@ -141,6 +146,7 @@ class GrpcListener:
         self._handlers = handlers
         self._readiness = readiness
         self._limits = limits
+        self._call_limits = CallLimits(name, budget_of(limits.port), is_public=is_public) if limits and limits.port in ENTRY_PORTS else None
         self._keepalive_s = keepalive_s
         self._recipient = recipient
         self._explain_missing = explain_missing
@@ -208,11 +214,13 @@ class GrpcListener:
         log.info("%s listening", self.name, extra={"address": address})
 
     def _new_server(self) -> aio.Server:
-        server = aio.server(options=self._options, maximum_concurrent_rpcs=MAX_CALLS)
+        server = aio.server(options=self._options, maximum_concurrent_rpcs=MAX_ENTRY_CALLS if self._call_limits else MAX_ROLE_CALLS)
         handlers = Handlers()
         handlers.merge(self._handlers)
         handlers.merge(health_handlers(self._readiness))
         methods = {path: self._counted(handler) for path, handler in handlers.methods.items()}
+        if self._call_limits is not None:
+            methods = {path: self._call_limits.limited(path, handler) for path, handler in methods.items()}
         table = _MethodTable(methods, is_public=self._is_public, recipient=self._recipient, link_handlers=self._link_handlers)
         tables = [table, *reflection_handlers(handlers.services, methods)]
         if self._limits is not None and self._limits.senders is not None:
@@ -226,6 +234,9 @@ class GrpcListener:
     def _options(self) -> list[tuple[str, int]]:
         interval_ms, timeout_ms = map(_milliseconds, self._keepalive_s)
         options = [*_OPTIONS, ("grpc.keepalive_time_ms", interval_ms), ("grpc.http2.ping_timeout_ms", timeout_ms)]
+        # By default, gRPC fails calls with CANCELLED once 1,000 wait for the event loop to accept them.
+        max_pending = MAX_CALLS if self._call_limits else MAX_ROLE_CALLS
+        options += [("grpc.server.max_pending_requests", max_pending), ("grpc.server.max_pending_requests_hard_limit", max_pending)]
         options.append(("grpc.so_reuseport", int(self._ports.can_share)))
         if self._limits is not None and self.addresses:
             options.append(("grpc.max_allowed_incoming_connections", budget_of(self._limits.port).reserve(self.addresses)))

@@ -106,8 +106,9 @@ KINDS: Final[Mapping[str, TroubleKind]] = {
     "port_full": TroubleKind(
         "network",
         False,
-        "One of the node's ports has reached its connection limit, and refuses new clients.",
-        "Find the clients with ss -tn, and limit them in the firewall. If they are legitimate, raise ulimit -n or systemd's LimitNOFILE=.",
+        "One of the node's ports has reached its connection limit or its limit of open calls, and refuses new clients.",
+        "Find the clients with ss -tn, and limit them in the firewall. If they are legitimate, spread them over more agents. "
+        "For more connections, raise ulimit -n or systemd's LimitNOFILE=. The agent log names the limit.",
     ),
     "unreachable": TroubleKind(
         "network",

@@ -59,12 +59,15 @@ class PortBudget:
             return None
         return _CountedSocket(connection, self.connections)
 
-    def report_full(self) -> None:
-        """Records that the port refuses connections, for the log and for ``rostra status``."""
+    def report_full(self, *, calls: str = "") -> None:
+        """Records that the port refuses connections, or the named kind of ``calls``, for the log and for ``rostra status``."""
         self.full_at = time.monotonic()
         if self.full_at - self._warned_at >= WARN_S:
             self._warned_at = self.full_at
-            log.warning("a port is at its connection limit", extra={"port": self.name, "open_files_limit": open_files_limit()})
+            if calls:
+                log.warning("a port is at its limit of open calls", extra={"port": self.name, "calls": calls})
+            else:
+                log.warning("a port is at its connection limit", extra={"port": self.name, "open_files_limit": open_files_limit()})
 
 
 BUDGETS: Final[dict[str, PortBudget]] = {}

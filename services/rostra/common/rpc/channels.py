@@ -1,6 +1,7 @@
 """Creates gRPC channels to roles in other processes, with rostra's message limits, reconnect and keepalive options. Their calls carry the
 current task's token."""
 
+import json
 from collections.abc import Sequence
 from typing import Any, Final, Protocol
 
@@ -21,6 +22,9 @@ WINDOW_BYTES: Final = 4 << 20
 agent would send a ping for every server heartbeat that it receives."""
 DEAD_PEER_TIMEOUT_S: Final = 4.0
 """A connection between roles is closed if the other host acknowledges nothing for this long. The role may have moved."""
+MAX_CONNECTIONS: Final = 128
+"""The most connections of one channel to another rostra process. They carry more calls than any listener accepts, so a call over a limit is
+refused by the listener, and does not wait in the channel."""
 
 OPTIONS: Final = (
     ("grpc.max_receive_message_length", MAX_RESPONSE_BYTES),
@@ -50,7 +54,15 @@ OPTIONS: Final = (
     # Each channel has its own connection, so that a failed one does not delay another channel.
     ("grpc.use_local_subchannel_pool", 1),
 )
-_OWN_OPTIONS: Final = (*OPTIONS, ("grpc.primary_user_agent", OWN_USER_AGENT), ("grpc.max_metadata_size", 2 * MAX_OWN_TEXT_BYTES))
+_OWN_OPTIONS: Final = (
+    *OPTIONS,
+    ("grpc.primary_user_agent", OWN_USER_AGENT),
+    ("grpc.max_metadata_size", 2 * MAX_OWN_TEXT_BYTES),
+    # A listener accepts 1,000 calls on a connection. By default gRPC queues further ones without an error. With these options, it opens
+    # another connection.
+    ("grpc.service_config", json.dumps({"connectionScaling": {"maxConnectionsPerSubchannel": MAX_CONNECTIONS}})),
+    ("grpc.max_connections_per_subchannel_cap", MAX_CONNECTIONS),
+)
 _HOST_NAME_OPTIONS: Final = {"grpc.keepalive_time_ms": 5500, "grpc.keepalive_timeout_ms": int(DEAD_PEER_TIMEOUT_S * 1000)}
 """Options for a target that is a host name. gRPC resolves a name again only after its connection has failed; with these options, that takes
 less than 10 s."""

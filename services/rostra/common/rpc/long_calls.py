@@ -41,7 +41,7 @@ def wait_s(options: ReadOptions) -> float:
 
 def forwarded_wait_s(path: str, data: bytes) -> float:
     """Returns ``wait_s`` for the encoded request of any unary method."""
-    request_type = _blocking_request_type(path)
+    request_type = blocking_request_type(path)
     if request_type is None or len(data) > MAX_DECODED_BYTES:
         return 0.0
     try:
@@ -52,7 +52,8 @@ def forwarded_wait_s(path: str, data: bytes) -> float:
 
 
 @cache
-def _blocking_request_type(path: str) -> Any:
+def blocking_request_type(path: str) -> Any:
+    """Returns the class of a method's requests if they can block, and otherwise None."""
     _, service, method = path.split("/")
     request_type = message_factory.GetMessageClass(descriptor_pool.Default().FindServiceByName(service).methods_by_name[method].input_type)
     return request_type if can_block(request_type()) else None

@@ -254,15 +254,6 @@ async def test_without_a_leader_there_stale_reads_are_answered() -> None:
             assert "n" in [node.name for node in response.nodes]
 
 
-@in_virtual_time
-async def test_more_streams_than_a_connection_takes_get_another_one(monkeypatch) -> None:
-    monkeypatch.setattr(datacenter_route, "CALLS_PER_CHANNEL", 3)
-    async with two_datacenters(east=1) as both, contextlib.AsyncExitStack() as stack:
-        for _ in range(6):
-            await (await stack.enter_async_context(hub_for_east(both.west[0]))).connected()
-        assert both.connections[both.source.address] == 3, "the stream of tokens is the seventh"
-
-
 @pytest.mark.parametrize("after_s", [20.0, 21.3, 22.6, 23.9])
 @pytest.mark.parametrize("fault", [None, *FAULTS])
 @in_virtual_time

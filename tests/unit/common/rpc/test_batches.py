@@ -299,6 +299,10 @@ async def test_a_stream_and_a_listener_have_a_bound_for_their_calls(world: World
         await world.sessions.renew("s")
     assert world.catalog.waiting == 3
     monkeypatch.setattr(serving, "MAX_RUNNING", 3)
+    with pytest.raises(Busy, match="limit of 3 concurrent batched calls"):
+        await world.sessions.destroy("s")
+    await world.sessions.renew("s")
+    monkeypatch.setattr(serving, "MAX_RUNNING", 1)
     with pytest.raises(Busy):
         await world.sessions.renew("s")
     many.cancel()

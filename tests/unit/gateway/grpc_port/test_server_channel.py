@@ -14,8 +14,7 @@ from rostra.common.listener.forward import forward
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.common.rpc.status import error_from_rpc
-from rostra.errors import BadRequest, Busy, NoLeader, NoServers, RostraError, Unavailable, UnknownOutcome, Unsupported
-from rostra.gateway.grpc_port import server_channel
+from rostra.errors import BadRequest, NoLeader, NoServers, RostraError, Unavailable, UnknownOutcome
 from rostra.gateway.grpc_port.server_channel import ServerChannel
 from rostra.v1.catalog_pb2 import ListNodesRequest
 from rostra.v1.keys_pb2 import GetKeysRequest, GetKeysResponse, PutKeyRequest, PutKeyResponse
@@ -80,7 +79,6 @@ class Agent:
         self.views.upstreams = upstreams
         servers: Any = ServerChannel(Servers(FixedUpstreams(upstreams), self.views, 1.0, random.Random(1)))
         channel = InProcessChannel(forward(("RegistrationService", "KeyValueService"), servers))
-        self.servers = servers
         self.programs, self.keys = RegistrationServiceStub(channel), KeyValueServiceStub(channel)
 
 
@@ -105,22 +103,6 @@ async def test_messages_answers_and_errors_are_passed_on() -> None:
     assert refused.field == "grace_ms"
 
 
-async def test_too_many_streams_are_sent_elsewhere(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(server_channel, "MAX_STREAMS", 1)
-    programs = Agent().programs
-    first = programs.RegisterProgram()
-    assert await say(first, 1) == 1
-    assert isinstance(await say(programs.RegisterProgram(), 2), Busy)
-    await first.done_writing()
-    assert await first.read() is aio.EOF
-    third = programs.RegisterProgram()
-    assert await say(third, 3) == 3
-    third.cancel()
-    for _ in range(20):
-        await asyncio.sleep(0)
-    assert await say(programs.RegisterProgram(), 4) == 4
-
-
 @pytest.mark.parametrize("fault", ["dies", "hangs"])
 async def test_a_read_moves_to_the_next_server_but_a_write_is_never_sent_twice(fault: str) -> None:
     agent = Agent()
@@ -139,16 +121,8 @@ async def test_a_stream_ends_with_its_server_and_the_next_one_gets_another(fault
     assert await say(agent.programs.RegisterProgram(), 2) == 2
 
 
-async def test_a_renewal_is_forwarded_while_other_calls_take_all_slots(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(server_channel, "MAX_CALLS", 0)
-    agent = Agent()
-    assert isinstance(await outcome(agent.keys.PutKey(PutKeyRequest())), Busy)
-    renew = agent.servers.unary_unary("/rostra.v1.SessionService/RenewSession")
-    assert isinstance(await outcome(renew(b"", timeout=10)), Unsupported), "the response of the server, which has no sessions"
-
-
 @in_virtual_time
-async def test_blocking_reads_get_their_wait_time_and_leave_room_for_writes() -> None:
+async def test_blocking_reads_get_their_wait_time() -> None:
     async def respond(request: bytes, *, timeout: float) -> bytes:
         return await asyncio.wait_for(asyncio.sleep(60, b"response"), timeout)
 
@@ -159,11 +133,7 @@ async def test_blocking_reads_get_their_wait_time_and_leave_room_for_writes() ->
     read: Any = forward(("CatalogService",), servers).methods["/rostra.v1.CatalogService/ListNodes"].unary_unary
     request = ListNodesRequest(options={"wait_index": 1, "wait_ms": 60_000}).SerializeToString()
     context = SimpleNamespace(is_in_process=True, time_remaining=lambda: None)
-    reads = asyncio.gather(*(read(request, context) for _ in range(600)))
-    await asyncio.sleep(1)
-    assert isinstance(await outcome(servers.unary_unary("/rostra.v1.CatalogService/ListNodes")(request, timeout=70)), Busy)
-    assert await servers.unary_unary("/rostra.v1.KeyValueService/PutKey")(b"", timeout=70) == b"response"
-    assert set(await reads) == {b"response"}
+    assert await read(request, context) == b"response"
 
 
 @pytest.mark.ci

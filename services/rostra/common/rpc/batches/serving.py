@@ -36,7 +36,7 @@ RESULT_BYTES: Final = 128 * 1024
 MESSAGE_BYTES: Final = 512 * 1024
 """A message is complete once its results exceed this size."""
 MAX_RUNNING: Final = 10_000
-"""The most calls in progress on all streams of a listener. It equals the listener's limit of direct calls."""
+"""The most calls in progress on all streams of a listener. Twice as many are allowed for ``URGENT`` calls."""
 TICKET_BYTES: Final = 16
 
 type Metadata = tuple[tuple[str, Any], ...]
@@ -243,8 +243,8 @@ class _Call:
             raise _Status(grpc.StatusCode.UNIMPLEMENTED, "Method not found!")
         if len(data) + len(self._metadata[0][1]) + len(self._metadata[1][1]) > MAX_REQUEST_BYTES:
             raise _Status(grpc.StatusCode.INVALID_ARGUMENT, f"request: a batched call exceeds the limit of {MAX_REQUEST_BYTES} bytes")
-        if self._stream.listener.running > MAX_RUNNING:
-            raise _Status(grpc.StatusCode.RESOURCE_EXHAUSTED, "Concurrent RPC limit exceeded!")
+        if self._stream.listener.running > (limit := 2 * MAX_RUNNING if self._is_urgent else MAX_RUNNING):
+            raise _Status(grpc.StatusCode.RESOURCE_EXHAUSTED, f"the server has reached its limit of {limit} concurrent batched calls")
         request = handler.request_deserializer(data) if handler.request_deserializer else data
         encode = handler.response_serializer or bytes  # a method that is forwarded takes and returns bytes
         if handler.unary_unary:
