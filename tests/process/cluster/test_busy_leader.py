@@ -1,4 +1,4 @@
-"""A leader whose port has a long line of calls is busy, not unreachable."""
+"""A leader whose port has a long line of calls is overloaded, not unreachable."""
 
 import asyncio
 import time
@@ -6,6 +6,7 @@ import time
 import grpc
 
 from rostra.agent.layout.announced_port import READ_INTERVAL_S, RESPONSE_TIMEOUT_S
+from rostra.agent.vitals import LAG_THRESHOLD_S
 from rostra.consensus.service.stalls import ANNOUNCED_PORT
 from rostra.v1.catalog_stream_pb2 import GetBarrierRequest
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
@@ -39,13 +40,14 @@ async def overload(leader, seconds):
     return sorted(waits)
 
 
-def test_a_busy_leader_stays(tmp_path):
+def test_a_busy_leader_stays_and_reports_its_overload(tmp_path):
     patient = "-hcl=performance { raft_multiplier = 8 }"  # a tenth of a shared core can miss Raft's heartbeats, which is another fault
     with started(servers_in(tmp_path, flags=[patient], network="127.60.75")) as servers:
         servers.wait_for_voters(3)
         leader = servers.wait_for_leader()
-        waits = asyncio.run(overload(leader, READ_INTERVAL_S + RESPONSE_TIMEOUT_S + ANNOUNCED_PORT.stall_s + 10))
+        waits = asyncio.run(overload(leader, READ_INTERVAL_S + RESPONSE_TIMEOUT_S + max(ANNOUNCED_PORT.stall_s, LAG_THRESHOLD_S) + 10))
         assert waits[len(waits) // 2] > RESPONSE_TIMEOUT_S, "the line was too short to delay the leader's own read"
         assert servers.wait_for_leader() is leader
+        assert "kind=overloaded" in servers.output
         assert "announce" not in servers.output
         assert "advertised port" not in servers.output

@@ -177,6 +177,7 @@ def build_checks(
     if consensus and settings.ports.server > 0 and not settings.dev:
         parts += [port := AnnouncedPort(process, node, consensus.role.consensus), consensus.role.build_fitness(process.gossip())]
         measures["unreachable"] = port.lag
+        measures["overloaded"] = port.overload
     for role, trouble in (("consensus", "consensus_link"), ("catalog", "catalog_link")):
         is_on_network = not wiring.is_here(role) and any(not each.startswith(UNIX) for each in wiring.addresses(role))
         if is_on_network and identity.server and (consensus or wiring.is_here("gossip")):

@@ -63,6 +63,7 @@ class AnnouncedPort(Part):
         """The address that gossip announces for the server port."""
         self._channels: dict[str, aio.Channel] = {}
         self._lag: Lag | None = None
+        self._overload: Lag | None = None
         self._has_read = False
         """Whether a read has ever succeeded."""
         self._is_on_other_host = not _listens_at(self._settings.addresses.bind, self._identity.address)
@@ -73,6 +74,13 @@ class AnnouncedPort(Part):
     def lag(self) -> Lag | None:
         """Returns since when the reads have been failing, or None. ``rostra.agent.vitals`` reports it."""
         return self._lag
+
+    def overload(self) -> Lag | None:
+        """Returns since when the reads have been timing out although every process on their path accepts connections, or None.
+
+        That does not make the server unfit to lead, because the load would follow the leadership.
+        """
+        return self._overload
 
     async def start(self) -> None:
         await self._refuse_older_servers()
@@ -95,7 +103,7 @@ class AnnouncedPort(Part):
             self._engine.state_machines.link_faults[self.name] = {} if self._lag is None else {ANNOUNCED_PORT: None}
             is_waiting = self._lag is not None and not self._has_read
             self._node.own.waits_for = f"no read through its announced port has succeeded. {fault}" if is_waiting else ""
-            await next_beat(RETRY_DELAY_S if fault or self._is_moving() else READ_INTERVAL_S)
+            await next_beat(RETRY_DELAY_S if fault or self._overload or self._is_moving() else READ_INTERVAL_S)
 
     async def stop(self) -> None:
         while self._channels:
@@ -117,10 +125,12 @@ class AnnouncedPort(Part):
         if address not in self._channels:
             await self.stop()
             self._channels[address] = wiring.connector.connect(address)
-        if not (error := await _read_error(self._channels[address])):
-            return ""
+        started_at = asyncio.get_running_loop().time()
+        error = await _read_error(self._channels[address])
         path = (address,) if wiring.is_here("catalog") else (address, *wiring.addresses("catalog")[:1])
-        if await is_only_busy(error, wiring.connector.connect, *path):
+        is_busy = await is_only_busy(error, wiring.connector.connect, *path)
+        self._overload = (self._overload or Lag(started_at)) if is_busy else None
+        if is_busy or not error:
             return ""
         if self._channels[address].get_state() is not grpc.ChannelConnectivity.READY and not await self._do_others_connect():
             if address.rpartition(":")[2] != str(self._settings.ports.server):

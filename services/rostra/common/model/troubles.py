@@ -255,6 +255,12 @@ KINDS: Final[Mapping[str, TroubleKind]] = {
         "The server is not storing or applying Raft log entries.",
         "Check its disk and its catalog process. The agent log shows which of them is stalled.",
     ),
+    "overloaded": TroubleKind(
+        "progress",
+        False,
+        "Calls to the server port wait for more than 3 s, so session renewals and the requests of other nodes can time out.",
+        "Check the CPU usage of the consensus and catalog processes. Give them more CPU time, or reduce the calls of their clients.",
+    ),
     "copies_stale": TroubleKind(
         "progress",
         True,
