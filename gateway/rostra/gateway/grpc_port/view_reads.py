@@ -2,7 +2,7 @@
 datacenter has its own hub. A *link* is a separate cluster whose nodes and services this one may read like those of a datacenter."""
 
 from collections.abc import AsyncGenerator, AsyncIterator, Generator
-from contextlib import aclosing, contextmanager, nullcontext
+from contextlib import aclosing, contextmanager
 from functools import cache, lru_cache, partial
 from typing import Any, Final, Protocol
 
@@ -29,8 +29,6 @@ LIST: Final = f"/{SERVICE}/ListServiceInstances"
 WATCH: Final = f"/{SERVICE}/WatchServiceInstances"
 KEY_SERVICE: Final = "rostra.v1.KeyValueService"
 WATCH_KEYS: Final = f"/{KEY_SERVICE}/WatchKeys"
-MAX_WAITING: Final = 9000
-"""Maximum concurrent watches and blocking reads. The port accepts 10,000 calls, so writes and health checks still get through."""
 
 
 class DatacenterViews(Protocol):
@@ -82,44 +80,41 @@ class _ViewReads:
         self._waiting_calls_of = lru_cache(maxsize=64)(WaitingCalls)  # bounded, because each replaced link leaves a closed hub behind
         self._schemas_of = cache(schemas_of)
         self._key_feeds = KeyFeeds()
-        self._waiting = 0
 
     async def list(self, request: catalog_pb2.ListServiceInstancesRequest, context: Any) -> Any:
         if _needs_view(request) and (hub := self._hub_for(request)) is not None:
             reader, selection = HubReader(self._waiting_calls_of(hub), request), self._selection(request)
             page = NamedPage(request, f"instances/{request.service.lower()}", parts=2)
-            with self._counted() if request.options.wait_index else nullcontext(), _suppress_view_errors(hub):
+            with _suppress_view_errors(hub):
                 state = await reader.read(request.options)
                 if not hub.has_old_server:  # a new hub learns its server's version only from this read
                     return await list_response(state, selection, page)
         return await self.call_catalog(LIST, request, context)
 
     async def watch(self, request: catalog_pb2.WatchServiceInstancesRequest, context: Any) -> AsyncIterator[Any]:
-        with self._counted():
-            if (hub := self._hub_for(request)) is not None:
-                reader, selection = HubReader(self._waiting_calls_of(hub), request), self._selection(request)
-                with _suppress_view_errors(hub):
-                    async with aclosing(watch_responses(reader, selection, in_parts=request.in_parts)) as responses:
-                        async for response in responses:
-                            yield response
-            async with aclosing(self.call_catalog(WATCH, request, context)) as responses:
-                async for response in responses:
-                    yield response
+        if (hub := self._hub_for(request)) is not None:
+            reader, selection = HubReader(self._waiting_calls_of(hub), request), self._selection(request)
+            with _suppress_view_errors(hub):
+                async with aclosing(watch_responses(reader, selection, in_parts=request.in_parts)) as responses:
+                    async for response in responses:
+                        yield response
+        async with aclosing(self.call_catalog(WATCH, request, context)) as responses:
+            async for response in responses:
+                yield response
 
     async def watch_keys(self, request: WatchKeysRequest, context: Any) -> AsyncIterator[Any]:
-        with self._counted():
-            hub = self._hub_for(request) if self._has_key_topic(request) else None
-            # a server before 0.8 does not say when it combines changes, so a view could miss some
-            if hub is not None and hub.marks_merged_deltas:
-                watch = KeyWatch(self._waiting_calls_of(hub), self._key_feeds, request, partial(self._resume_at_catalog, request, context))
-                with _suppress_view_errors(hub):
-                    async with aclosing(watch.responses()) as responses:
-                        async for response in responses:
-                            yield response
-                request = _resumed(request, watch.position, request.progress_interval_ms)
-            async with aclosing(self.call_catalog(WATCH_KEYS, request, context)) as responses:
-                async for response in responses:
-                    yield response
+        hub = self._hub_for(request) if self._has_key_topic(request) else None
+        # a server before 0.8 does not say when it combines changes, so a view could miss some
+        if hub is not None and hub.marks_merged_deltas:
+            watch = KeyWatch(self._waiting_calls_of(hub), self._key_feeds, request, partial(self._resume_at_catalog, request, context))
+            with _suppress_view_errors(hub):
+                async with aclosing(watch.responses()) as responses:
+                    async for response in responses:
+                        yield response
+            request = _resumed(request, watch.position, request.progress_interval_ms)
+        async with aclosing(self.call_catalog(WATCH_KEYS, request, context)) as responses:
+            async for response in responses:
+                yield response
 
     def _has_key_topic(self, request: WatchKeysRequest) -> bool:
         """Whether a topic exists for the request. The empty key has none, and a linked cluster shares no keys."""
@@ -148,16 +143,6 @@ class _ViewReads:
 
     def _selection(self, request: InstancesRequest) -> Selection:
         return Selection.of(request, self._schemas_of(request.header.datacenter.lower() or self._datacenter).instance)
-
-    @contextmanager
-    def _counted(self) -> Generator[None]:
-        if self._waiting >= MAX_WAITING:
-            raise Busy(f"this agent serves at most {MAX_WAITING} concurrent watches and blocking reads", retry_after_s=1.0)
-        self._waiting += 1
-        try:
-            yield
-        finally:
-            self._waiting -= 1
 
 
 def _resumed(request: WatchKeysRequest, after: WatchPosition | None, progress_interval_ms: int) -> WatchKeysRequest:

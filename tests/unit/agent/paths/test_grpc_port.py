@@ -16,7 +16,6 @@ from rostra.common.rpc import pages
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.wrapping import behaviour_of
-from rostra.gateway.grpc_port import view_reads
 from rostra.gateway.grpc_port.view_reads import WATCH
 from rostra.v1.catalog_pb2 import ListServiceInstancesRequest, WatchServiceInstancesRequest
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
@@ -197,19 +196,10 @@ async def test_only_stale_reads_outlast_the_hold_time(tmp_path, agent_kind, lost
 
 @pytest.mark.ci
 @in_virtual_time
-async def test_calls_beyond_the_limit_and_invalid_ones_are_refused(tmp_path, monkeypatch):
-    monkeypatch.setattr(view_reads, "MAX_WAITING", 1)
-    async with port_at(tmp_path, "client") as (site, port):
+async def test_invalid_calls_are_refused(tmp_path):
+    async with port_at(tmp_path, "client") as (_, port):
         assert await status(port.watch("narrow", options={"filter": "Nonsense == 1"}).read()) is grpc.StatusCode.INVALID_ARGUMENT
         assert await status(port.list(Ask("instances"), "narrow", **STALE)) is grpc.StatusCode.INVALID_ARGUMENT
-        first = port.watch("narrow")
-        await first.read()
-        assert await status(port.watch("narrow").read()) is grpc.StatusCode.RESOURCE_EXHAUSTED
-        assert await status(port.list(WEB, "narrow", wait_index=1)) is grpc.StatusCode.RESOURCE_EXHAUSTED
-        assert_right(site, WEB, "narrow", await port.list(WEB, "narrow", **STALE))
-        first.cancel()
-        await asyncio.sleep(1)
-        assert_right(site, WEB, "narrow", await port.list(WEB, "narrow", wait_index=1))
 
 
 @in_virtual_time
