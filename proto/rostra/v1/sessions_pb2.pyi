@@ -460,8 +460,9 @@ class ElectRequest(_message.Message):
 
     @_builtins.property
     def session(self) -> Global___Session:
-        """The session to create; it is destroyed when the stream closes. An empty or zero TTL means 15 s. Absent: the same, with a lock delay of
-        15 s.
+        """The session to create; it is destroyed when the stream closes. An empty or zero TTL means 15 s. Without a node, it is bound to the
+        node that receives the call, and to its check "serfHealth". With that check, a lock delay of 0 means 15 s, except after a broken stream.
+        Absent: all these defaults, with a lock delay of 15 s.
         """
 
     def __init__(
@@ -491,7 +492,9 @@ class ElectResponse(_message.Message):
     LOCK_INDEX_FIELD_NUMBER: _builtins.int
     LEADER_VALUE_FIELD_NUMBER: _builtins.int
     leads: _builtins.bool
-    """Whether the caller is the leader. When this becomes false, the caller must stop its work immediately."""
+    """Whether the caller is the leader. When this becomes false, the caller must stop its work immediately. After an outage, it can become
+    true again.
+    """
     session: _builtins.str
     """ID of the caller's session."""
     lock_index: _builtins.int

@@ -109,7 +109,8 @@ class SessionServiceServicer:
     def Elect(self, request_iterator, context):
         """Elect waits until the caller acquires the lock on a key, and holds it while the stream is open. When the stream ends for any reason,
         the caller is no longer the leader. If the caller closes its side, the lock is released immediately; if the stream breaks, the
-        session's lock delay applies.
+        session's lock delay applies. The process that receives the call renews the session, so the stream outlasts the failure of other
+        servers.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -46,7 +46,8 @@ class SessionServiceStub:
     Elect: _grpc.StreamStreamMultiCallable[_sessions_pb2.ElectRequest, _sessions_pb2.ElectResponse]
     """Elect waits until the caller acquires the lock on a key, and holds it while the stream is open. When the stream ends for any reason,
     the caller is no longer the leader. If the caller closes its side, the lock is released immediately; if the stream breaks, the
-    session's lock delay applies.
+    session's lock delay applies. The process that receives the call renews the session, so the stream outlasts the failure of other
+    servers.
     """
 
 @_typing.type_check_only
@@ -67,7 +68,8 @@ class SessionServiceAsyncStub(SessionServiceStub):
     Elect: _aio.StreamStreamMultiCallable[_sessions_pb2.ElectRequest, _sessions_pb2.ElectResponse]  # type: ignore[assignment]
     """Elect waits until the caller acquires the lock on a key, and holds it while the stream is open. When the stream ends for any reason,
     the caller is no longer the leader. If the caller closes its side, the lock is released immediately; if the stream breaks, the
-    session's lock delay applies.
+    session's lock delay applies. The process that receives the call renews the session, so the stream outlasts the failure of other
+    servers.
     """
 
 class SessionServiceServicer(metaclass=_abc_1.ABCMeta):
@@ -121,7 +123,8 @@ class SessionServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_abc.Iterator[_sessions_pb2.ElectResponse], _abc.AsyncIterator[_sessions_pb2.ElectResponse]]:
         """Elect waits until the caller acquires the lock on a key, and holds it while the stream is open. When the stream ends for any reason,
         the caller is no longer the leader. If the caller closes its side, the lock is released immediately; if the stream breaks, the
-        session's lock delay applies.
+        session's lock delay applies. The process that receives the call renews the session, so the stream outlasts the failure of other
+        servers.
         """
 
 def add_SessionServiceServicer_to_server(servicer: SessionServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -174,6 +174,7 @@ class Control:
             if is_member and (whole_node or not alone):
                 is_member = await self._leave_raft(whole_node)
             self._is_committed_to_leave = True
+            await self.node.own.stop_elections()
             if whole_node:  # notify the other processes first, because a process with only gossip exits as soon as it has left
                 outcomes = await self.node.order(ProcessOrder(leaving_ms=round(drain_s * 1000)))
                 if outcomes.missed:

@@ -476,8 +476,7 @@ class CatalogRole:
             unsubscribe()
 
     async def stop(self) -> None:
-        """Closes elections and watch streams with ``NotReady``, so that their clients connect to another server."""
-        await self.sessions_servicer.stop()
+        """Closes the watch streams with ``NotReady``, so that their clients connect to another server."""
         self.stream_servicer.close_watches(NotReady("the catalog is shutting down"))
         await asyncio.sleep(0)
         await self._parts.datacenters.close()

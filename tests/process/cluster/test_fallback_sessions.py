@@ -100,32 +100,16 @@ def test_a_fallback_changes_no_field_of_a_session(own, sessions):
 
 
 @pytest.mark.parametrize("role", ["catalog", "consensus"])
-def test_a_stall_shorter_than_the_ttl_ends_no_election(own, sessions, role):
-    with candidate(sessions, role.encode()) as election:
+def test_a_leader_outlasts_a_hung_process_of_its_server(own, sessions, role):
+    with candidate(sessions, role.encode()) as election, ThreadPoolExecutor(1) as thread:
         session = won(election)
+        change = thread.submit(next, election)
         with stalled(own, role):
-            time.sleep(TTL_S - 2)  # the fault
-        time.sleep(TTL_S)  # the absence of a later failure
-        assert not election.done()
-        assert own.api.get(f"/v1/kv/{role}").json()[0].get("Session") == session
-
-
-@pytest.mark.parametrize("where", ["home", "fallback"])
-def test_a_leader_learns_of_a_hung_catalog_while_it_still_has_its_session(fleet, own, sessions, where):
-    """An election that began during a fallback stays at the other server."""
-    others = [each for each in fleet.servers if each is not own]
-    if where == "fallback":
-        fall_back(own)
-        address = own.running["gateway"].output.rpartition("connected to catalog")[2]
-        others.sort(key=lambda each: each.server_address not in address.splitlines()[0])
-    with candidate(sessions, where.encode()) as election, ThreadPoolExecutor(1) as thread:
-        session = won(election)
-        if where == "fallback":
-            fleet.start()
-            eventually(lambda: "uses" not in own.cli("status"), SOON_S, "the return")
-        with stalled(own, "catalog") if where == "home" else stalled(others[0], "agent"):
-            assert thread.submit(next, election).exception(SOON_S).code() is grpc.StatusCode.UNAVAILABLE
-            assert eventually(lambda: others[1].api.get(f"/v1/session/info/{session}").raise_for_status(), SOON_S, "a read").json()
+            time.sleep(2.5 * TTL_S)  # the fault, which outlasts a session that is not renewed
+            assert own.api.get(f"/v1/kv/{role}").json()[0].get("Session") == session
+        is_unchanged = not change.done()
+        election.cancel()
+        assert is_unchanged
 
 
 def test_a_leader_learns_from_another_server_that_its_key_was_deleted(own, sessions):
@@ -133,6 +117,4 @@ def test_a_leader_learns_from_another_server_that_its_key_was_deleted(own, sessi
         won(election)
         with stalled(own, "catalog"):
             eventually(lambda: own.api.ask("DELETE", "/v1/kv/deleted", within_s=SOON_S).is_success, SOON_S, "the deletion")
-            assert "the server stopped responding" in thread.submit(next, election).exception(SOON_S).details(), (
-                "before gRPC closes the connection"
-            )
+            assert not thread.submit(next, election).result(SOON_S).leads

@@ -2,7 +2,8 @@
 
 ``port``                builds the listener, and forwards calls to other processes; ``server_channel`` connects to any server
 ``home_channel``        connects to a server's own catalog, or to the server that it has fallen back to
-``home_sessions``       keeps sessions and elections during a fallback, with ``election_watchdog``
+``home_sessions``       keeps the default node of sessions during a fallback
+``elections``           serves ``Elect`` with the views and any server
 ``near_agent``          resolves ``near = "_agent"`` in requests for lists
 ``http_rules``          applies the rules of the HTTP API, by the ``http_counterparts`` of each method
 ``default_token``       the token of calls without one

@@ -6,26 +6,33 @@ connection had broken, so that a ``HeldChannel`` retries the reads.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import Any, Final
 
 import grpc
 from grpc import aio
 
+from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.held import READS
-from rostra.errors import Unavailable
+from rostra.common.rpc.long_calls import forwarded_fields
+from rostra.common.rpc.status import rpc_from_error
+from rostra.errors import RostraError, Unavailable
+from rostra.v1.common_pb2 import CONSISTENCY_STALE
 from rostra.views.failover.connection import Connection
 from rostra.views.failover.core import Reason
 from rostra.views.failover.home import Home
+from rostra.views.outages import OutageRule
 
 _RESUMABLE: Final = (*READS, "Watch", "Write", "RegisterProgram")
 """Name prefixes of the methods that the gateway or the client can resume at another server."""
 
 
 class HomeChannel:
-    """The part of ``aio.Channel`` that ``forward`` uses. ``use_views`` makes idle views check their catalog."""
+    """The part of ``aio.Channel`` that ``forward`` uses. ``use_views`` makes idle views check their catalog. ``outages`` fails blocking
+    reads of this ``datacenter`` if the catalog hangs, and there is no other."""
 
-    def __init__(self, home: Home, use_views: Callable[[], None]) -> None:
+    def __init__(self, home: Home, use_views: Callable[[], None], outages: OutageRule, datacenter: str) -> None:
+        self._outages = outages
+        self._datacenter = datacenter
         self._home = home
         self._use_views = use_views
 
@@ -35,7 +42,11 @@ class HomeChannel:
         async def call(request: bytes, **options: Any) -> Any:
             connection = self._connection()
             method: Any = connection.upstream.channel.unary_unary(path)
-            return await follow(connection, method(request, **options), abort_reason)
+            response = _follow(connection, method(request, **options), abort_reason)
+            try:
+                return await self._outages.enforce(self._consistency(path, request), response)
+            except RostraError as error:
+                raise rpc_from_error(error) from None
 
         return call
 
@@ -45,8 +56,11 @@ class HomeChannel:
     def stream_stream(self, path: str) -> Any:
         return lambda: _Stream(self._connection(), lambda channel: channel.stream_stream(path)(), _abort_reason(path))
 
-    def admit_stream(self) -> AbstractAsyncContextManager[Connection]:
-        return nullcontext(self._connection())
+    def _consistency(self, path: str, request: bytes) -> Consistency:
+        """Returns the consistency for the outage rule. ``STALE`` exempts a call."""
+        header, options = forwarded_fields(path, request)
+        is_local_wait = options.wait_index and header.datacenter.lower() in ("", self._datacenter.lower())
+        return Consistency.DEFAULT if is_local_wait and options.consistency != CONSISTENCY_STALE else Consistency.STALE
 
     def _connection(self) -> Connection:
         self._use_views()
@@ -69,7 +83,7 @@ class _Stream:
         self._call.cancel()
 
     async def read(self) -> Any:
-        return await follow(self._connection, self._call.read(), self._abort_reason)
+        return await _follow(self._connection, self._call.read(), self._abort_reason)
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         while (response := await self.read()) is not aio.EOF:
@@ -82,7 +96,7 @@ def _abort_reason(path: str) -> Reason | None:
     return Reason.BEHIND if path.rpartition("/")[2].startswith(_RESUMABLE) else None
 
 
-async def follow(connection: Connection, response: Awaitable[Any], abort_reason: Reason | None) -> Any:
+async def _follow(connection: Connection, response: Awaitable[Any], abort_reason: Reason | None) -> Any:
     """Awaits a response, unless the views leave ``connection`` for ``abort_reason`` or a more severe reason. In that case, raises the gRPC
     error of a broken connection."""
     try:

@@ -33,6 +33,7 @@ from rostra.gateway.api.base.upstreams import OwnTokens
 from rostra.gateway.grpc_port.alternatives import explain_missing
 from rostra.gateway.grpc_port.consensus_servicer import CONSENSUS_SERVICE, PublicConsensus
 from rostra.gateway.grpc_port.default_token import with_default_token
+from rostra.gateway.grpc_port.elections import GatewayElections
 from rostra.gateway.grpc_port.gossip_servicer import PublicGossip
 from rostra.gateway.grpc_port.home_channel import HomeChannel
 from rostra.gateway.grpc_port.home_sessions import HomeSessions
@@ -75,6 +76,7 @@ class GrpcBackends(Struct, frozen=True, kw_only=True):
     hub: Hub
     servers: Servers
     datacenters: DatacenterViews | None
+    elections: GatewayElections
     raft: RaftSource
     rates: Rates
     tokens: OwnTokens | None
@@ -88,6 +90,7 @@ def build_port(backends: GrpcBackends, settings: GrpcSettings, credentials: grpc
     identity, hub, channels = backends.identity, backends.hub, backends.channels
     handlers, ready = _forwarded(backends, settings)
     handlers.merge(backends.handlers)
+    backends.elections.add_to(handlers)
     if backends.replica is not None:
         handlers = with_virtual_sessions(handlers, backends.replica, identity.datacenter)
         ready |= dict.fromkeys(("rostra.v1.GossipService", "rostra.v1.AgentService"), backends.servers.is_known)
@@ -131,18 +134,15 @@ def _forwarded(backends: GrpcBackends, settings: GrpcSettings) -> tuple[Handlers
     ready: dict[str, Any] = {CONSENSUS_SERVICE: backends.servers.is_known}
     for role in (*targets, "consensus") if backends.identity.server and "consensus" in remote else targets:
         ready |= readiness(SERVICES_BY_ROLE[role], channels.channel(role))
-    catalog_channel: ServerChannel | HomeChannel | None = None
     # Calls for a catalog in another process go to the server that currently provides the views.
     if settings.follows_views and not channels.is_here("catalog"):
-        catalog_channel = ServerChannel(backends.servers)
-        targets["catalog"] = cast("aio.Channel", catalog_channel)
+        targets["catalog"] = cast("aio.Channel", ServerChannel(backends.servers))
         ready |= {f"rostra.v1.{service}": backends.servers.is_known for service in SERVICES_BY_ROLE["catalog"]}
     elif home is not None:
-        catalog_channel = HomeChannel(home, backends.hub.mark_used)
-        targets["catalog"] = cast("aio.Channel", HeldChannel(cast("aio.Channel", catalog_channel), "catalog", backends.servers.hold_s))
-    if home is not None and catalog_channel is not None:
-        targets["catalog"] = cast("aio.Channel", HomeSessions(targets["catalog"], catalog_channel.admit_stream, home, backends.identity))
+        home_channel = cast("aio.Channel", HomeChannel(home, backends.hub.mark_used, backends.hub.outages, backends.identity.datacenter))
+        targets["catalog"] = cast("aio.Channel", HeldChannel(home_channel, "catalog", backends.servers.hold_s))
     if home is not None:
+        targets["catalog"] = cast("aio.Channel", HomeSessions(targets["catalog"], home, backends.identity))
         for name in (CONSENSUS_SERVICE, *(f"rostra.v1.{service}" for service in SERVICES_BY_ROLE["catalog"])):
             ready[name] = partial(_is_ready, backends, ready[name])
     for role, channel in targets.items():

@@ -6,8 +6,8 @@ application reopens it.
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Generator
-from contextlib import asynccontextmanager, contextmanager
+from collections.abc import AsyncIterator, Generator
+from contextlib import contextmanager
 from functools import partial
 from typing import Any, Final
 
@@ -19,7 +19,6 @@ from rostra.common.listener.rates import Operation
 from rostra.common.role_clients.calls import RetryPolicy
 from rostra.common.rpc.status import DETAIL_KEY, error_from_rpc, rpc_from_error
 from rostra.errors import RostraError, Unavailable, UnknownOutcome
-from rostra.views.failover.connection import Connection
 from rostra.views.failover.core import Reason
 from rostra.views.servers import MAY_BE_APPLIED, Servers
 from rostra.views.streams.writes import NOT_APPLIED
@@ -37,16 +36,10 @@ class ServerChannel:
         return partial(self._call_unary, path)
 
     def unary_stream(self, path: str) -> Any:
-        return lambda request: _Stream(self, lambda channel: channel.unary_stream(path)(request))
+        return lambda request: _Stream(self._servers, lambda channel: channel.unary_stream(path)(request))
 
     def stream_stream(self, path: str) -> Any:
-        return lambda: _Stream(self, lambda channel: channel.stream_stream(path)())
-
-    @asynccontextmanager
-    async def admit_stream(self) -> AsyncGenerator[Connection]:
-        """Waits for a server."""
-        with _as_status():
-            yield await self._servers.connection()
+        return lambda: _Stream(self._servers, lambda channel: channel.stream_stream(path)())
 
     async def _call_unary(self, path: str, request: bytes, *, timeout: float, **options: Any) -> Any:
         """Forwards a unary call. Only a read is retried after it may have reached a server. A server's own errors are passed on
@@ -73,8 +66,8 @@ class ServerChannel:
 class _Stream:
     """A streaming call that starts when its responses are first read. Writes wait until then."""
 
-    def __init__(self, channel: ServerChannel, start_call: Any) -> None:
-        self._channel = channel
+    def __init__(self, servers: Servers, start_call: Any) -> None:
+        self._servers = servers
         self._start_call = start_call
         self._call: Any = None
         self._started = asyncio.Event()
@@ -92,7 +85,8 @@ class _Stream:
             self._call.cancel()
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
-        async with self._channel.admit_stream() as connection:
+        with _as_status():
+            connection = await self._servers.connection()
             self._call = self._start_call(connection.upstream.channel)
             self._started.set()
             while (response := await connection.await_call(self._call.read(), Reason.BEHIND)) is not aio.EOF:

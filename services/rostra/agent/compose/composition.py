@@ -76,10 +76,12 @@ def compose(process: ProcessContext) -> Composition:
     if gateway and (consensus or catalog):  # operators need these routes between installing an upgrade and restarting the server
         import_lazy_modules()
     public = gateway.listeners if gateway else ()
+    elections = [*(gateway.elections if gateway else ()), *([catalog.role.sessions_servicer.elections] if catalog else ())]
+    node.node.own.elections = elections
     return Composition(
         services=services,
-        listeners=(*public, *build_listeners(process, control, readiness, consensus, catalog, views.hub if views else None)),
-        client_facing=(*(each.role for each in (dns, gateway, watches) if each), *public),
+        listeners=(*public, *build_listeners(process, control, readiness, consensus, catalog, views.hub if views else None), *elections),
+        client_facing=(*(each.role for each in (dns, gateway, watches) if each), *public, *elections),
         control=control,
         consensus=consensus,
         views=views,

@@ -52,6 +52,7 @@ lazy from rostra.agent.layout.without_local import build_stand_in
 lazy from rostra.common.role_clients.consensus import ConsensusClient
 lazy from rostra.common.role_clients.console import ConsoleClient
 lazy from rostra.common.role_clients.snapshot import SnapshotClient
+lazy from rostra.gateway.grpc_port.elections import GatewayElections
 lazy from rostra.gateway.grpc_port.port import GrpcBackends, build_port
 lazy from rostra.gateway.grpc_port.replica_servicer import NO_AGENT, ReplicaAgent
 lazy from rostra.local.control_servicer import ControlServicer
@@ -73,6 +74,7 @@ def build(process: ProcessContext, colocated: Colocated) -> Gateway:
         return Gateway(role=role, parts=(xds, role), handlers=handlers)
     # A replica reports its readiness to load balancers.
     balancer = colocated.replica.readiness if colocated.replica else None
+    elections = GatewayElections(process.identity, views.hub, views.servers, views.datacenters.reach, agent)
     backends = GrpcBackends(
         identity=process.identity,
         handlers=Handlers(colocated.handlers.methods | handlers.methods),
@@ -82,6 +84,7 @@ def build(process: ProcessContext, colocated: Colocated) -> Gateway:
         hub=views.hub,
         servers=views.servers,
         datacenters=None if settings.addresses.translate_wan else views.datacenters,  # gRPC does not translate addresses
+        elections=elections,
         raft=_raft_source(process, views, colocated.consensus),
         rates=process.rates,
         tokens=process.tokens,
@@ -89,12 +92,14 @@ def build(process: ProcessContext, colocated: Colocated) -> Gateway:
         is_in_service=lambda: balancer.ready if balancer else not control.is_leaving,
     )
     port = build_port(backends, grpc_settings(settings), listener_credentials(process.wiring.certificates.grpc), process.ports("gateway"))
-    return Gateway(role=role, parts=(xds, role), handlers=handlers, listeners=(port,))
+    return Gateway(role=role, parts=(xds, role), handlers=handlers, listeners=(port,), elections=(elections,))
 
 
 class Gateway(Service[GatewayRole], frozen=True, kw_only=True):
     listeners: Sequence[Listener] = ()
     """The gRPC port, unless it is disabled."""
+    elections: Sequence[Listener] = ()
+    """The election candidates of that port."""
 
 
 def build_http(

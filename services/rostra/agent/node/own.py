@@ -12,7 +12,7 @@ from typing import Final
 
 from rostra.agent.node.metrics import own_metrics
 from rostra.agent.node.roster import MAX_DESCRIPTION_BYTES, listed_roles
-from rostra.agent.process import Role
+from rostra.agent.process import Listener, Role
 from rostra.common.hints import Publishers
 from rostra.common.loop.time_slices import take_turn
 from rostra.common.model.addresses import host_port
@@ -76,6 +76,8 @@ class OwnProcess:
         self.engine: Engine | None = None
         self.leave_raft: Callable[[], Awaitable[bool]] | None = None
         """Removes the server from Raft, and returns whether it is still a member. Set only in the process with consensus."""
+        self.elections: Sequence[Listener] = ()
+        """The parts of this process that have election candidates."""
         self.link_failures = 0
         """How often the stream to the gossip process has failed."""
         self.gossip_heard_at_s = 0.0
@@ -145,6 +147,11 @@ class OwnProcess:
         """Whether this process has been notified that the node is leaving."""
         return self._drain_s is not None
 
+    async def stop_elections(self) -> None:
+        """Releases the locks of election candidates. A leave would invalidate their sessions, which causes a lock delay."""
+        for elections in self.elections:
+            await elections.stop()
+
     def on_gossip_lost(self) -> None:
         """Stops this process after the drain time, if the connection to gossip was lost because the node is leaving."""
         if self._drain_s is not None:
@@ -190,6 +197,7 @@ class OwnProcess:
                     return OrderOutcome(dns=DnsOutcome(code=result.code, answered=result.answered, reason=result.reason))
             case "leaving_ms":
                 self._drain_s = order.leaving_ms / 1000
+                await self.stop_elections()
             case "stop":
                 asyncio.get_running_loop().call_later(STOP_DELAY_S, self._stop)
             case _:

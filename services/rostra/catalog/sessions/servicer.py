@@ -1,13 +1,12 @@
 """Implements the gRPC SessionService: sessions, and elections that hold a lock while a stream is open.
 
-Converts between protobuf messages and domain types. Followers forward renewals to the leader, which alone runs the session timers. A
-``Candidate`` is one client in an election: it renews a session, tries to lock the key, and yields the client's status (``standing``)
-whenever that changes.
+Converts between protobuf messages and domain types. Followers forward renewals to the leader, which alone runs the session timers.
+A gateway serves ``Elect`` itself; the method here is for clients of the catalog's own ports, and for agents of version 0.12.
 """
 
 import asyncio
 import uuid
-from collections.abc import AsyncIterator, Awaitable, Coroutine, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Iterable
 from contextlib import aclosing, suppress
 from functools import partial
 from typing import Any, Final
@@ -22,21 +21,18 @@ from rostra.catalog.federation.datacenters import in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
+from rostra.catalog.sessions.election_access import CatalogElectionAccess
 from rostra.catalog.sessions.expiry import SessionExpiry
 from rostra.catalog.store.store import fold
 from rostra.catalog.store.visibility import sees_session
 from rostra.common.access.hiding import may_hide
 from rostra.common.access.levels import Resource
-from rostra.common.loop.stream_tasks import StreamTasks
 from rostra.common.loop.time_slices import start_request
-from rostra.common.model.authors import Author, client_author
 from rostra.common.model.catalog import SERF_HEALTH
-from rostra.common.model.changes import Command
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.proto_keys import session_from_proto, session_to_proto
-from rostra.common.model.sessions import ELECTION_TTL, CreateSession, DestroySession, Session, election_session, has_ttl, with_bound_checks
+from rostra.common.model.sessions import CreateSession, DestroySession, Session, on_node, with_bound_checks
 from rostra.common.model.topics import SESSIONS_TOPIC, Topic, TopicKind
 from rostra.common.role_clients.calls import OneServer
 from rostra.common.role_clients.sessions import MAX_RENEWED, SessionClient
@@ -44,17 +40,15 @@ from rostra.common.role_clients.streams import milliseconds
 from rostra.common.rpc.batches.calling import Batches
 from rostra.common.rpc.pages import RAISED_BYTES, NamedPage
 from rostra.common.text.durations import format_go_duration, parse_duration
-from rostra.errors import BadRequest, NotReady, RostraError
+from rostra.errors import BadRequest
 from rostra.v1 import common_pb2, sessions_pb2, sessions_pb2_grpc
-from rostra.views.elections.candidate import Candidate
+from rostra.views.elections.streams import Elections
 
 RENEW_TIMEOUT_S: Final = 2.0
 """How long the leader may take to respond to a renewal that another server forwards."""
 NEW_MEMBER_WAIT_S: Final = 2.0
 """How long a new session waits for the leader to register the ``serfHealth`` check of a node that has just joined."""
 MAX_TTL_S: Final = 86_400.0
-STOP_TIMEOUT_S: Final = 1.0
-"""How long a stopping catalog waits until the locks of elections are released."""
 
 
 class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
@@ -68,9 +62,8 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
         self._leader_batches = Batches()
         """Combines the renewals that this server forwards to the leader into batches."""
         self._min_ttl_s = min_ttl_s
-        self._candidates: set[Candidate] = set()
-        self._cleanup_tasks: set[asyncio.Task[None]] = set()
-        """The tasks that destroy the sessions of closed ``Elect`` streams."""
+        self._parts = parts
+        self.elections = Elections()
 
     @in_any_datacenter(sessions_pb2_grpc.SessionServiceStub)
     async def CreateSession(self, request: sessions_pb2.CreateSessionRequest, context: Any) -> sessions_pb2.CreateSessionResponse:
@@ -146,73 +139,10 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
                 async for response in responses:
                     yield response
             return
-        if not first.key:
-            raise BadRequest("Missing key name", field="key")
-        lock = KeyOperation(KeyVerb.LOCK, first.key)
-        with self._audit.record_denial(lock, first.header.request_id):
-            await self._writes.check(lock, first.header)
-        write = partial(self._write_for_candidate, client_author((await self._access.caller()).accessor_id))
-        creation = asyncio.ensure_future(self._create(self._session_for(first), first.header))
-        try:
-            session, _ = await asyncio.shield(creation)
-        except asyncio.CancelledError:
-            self._clean_up_in_background(self._destroy(creation))
-            raise
-        candidate = Candidate(self._driver, session, first.key, first.value, write=write, renew=self._renew_and_catch_up)
-        self._candidates.add(candidate)
-        try:
-            async with StreamTasks() as tasks:
-                tasks.start(_apply_requests(requests, candidate), "catalog: election, values")
-                if self._access.is_on:
-                    tasks.start(
-                        self._withdraw_when_unauthorized(candidate, (lock, CreateSession(session))), "catalog: election, permissions"
-                    )
-                async for standing in candidate.run():
-                    yield sessions_pb2.ElectResponse(
-                        leads=standing.leads,
-                        session=session.id,
-                        lock_index=standing.lock_index,
-                        leader_value=standing.leader_value,
-                    )
-        finally:
-            self._clean_up_in_background(candidate.end())
-            self._candidates.discard(candidate)
-
-    async def _write_for_candidate(self, author: Author, command: Command) -> int:
-        """Checks the token again before each lock and new value. A candidate without permission may still withdraw."""
-        if isinstance(command, KeyOperation) and command.verb is KeyVerb.LOCK:
-            await self._writes.check(command, common_pb2.RequestHeader())
-        return await self._commands.write(command, author=author)
-
-    def _clean_up_in_background(self, work: Coroutine[Any, Any, None]) -> None:
-        """Runs ``work`` in its own task, because the task of the stream may be cancelled."""
-        task = asyncio.get_running_loop().create_task(work, name="catalog: end of a candidate")
-        self._cleanup_tasks.add(task)
-        task.add_done_callback(self._cleanup_tasks.discard)
-
-    async def _destroy(self, creation: Awaitable[tuple[Session, int]]) -> None:
-        """Destroys the session of a stream that was closed while the session was being created."""
-        with suppress(RostraError):
-            await self._commands.write(DestroySession((await creation)[0].id))
-
-    async def _withdraw_when_unauthorized(self, candidate: Candidate, commands: Sequence[Command]) -> None:
-        """Withdraws the candidate when its token is deleted, expires, or may no longer propose the commands."""
-        try:
-            while True:
-                caller = await self._access.caller()
-                for command in commands:
-                    check_command(command, caller, self._state.store)
-                await self._reads.changed(Consistency.STALE)
-        except RostraError as error:
-            candidate.leave(error)
-
-    async def stop(self) -> None:
-        """Stops all elections. Each candidate is notified that it does not lead, and then its lock is released."""
-        candidates = tuple(self._candidates)
-        for candidate in candidates:
-            candidate.leave(NotReady("the catalog is shutting down"))
-        if candidates:
-            await asyncio.wait([candidate.ended for candidate in candidates], timeout=STOP_TIMEOUT_S)
+        access = CatalogElectionAccess(self._parts, first, self._create, self._renew_for_candidate)
+        async with aclosing(self.elections.serve(access, first, requests)) as responses:
+            async for response in responses:
+                yield response
 
     def new_session(self, session: Session, request_id: bytes) -> Session:
         """Validates the TTL, and returns the session with an ID that is derived from the request ID."""
@@ -227,7 +157,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
         """
         session = self.new_session(session, header.request_id)
         if not session.node:
-            session = replace(session, node=self._node, node_checks=tuple(dict.fromkeys((SERF_HEALTH, *session.node_checks))))
+            session = on_node(session, self._node)
         if self._awaits_member(session):
             with self._audit.record_denial(CreateSession(session), header.request_id):
                 await self._writes.check(CreateSession(session), header)
@@ -256,27 +186,13 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
             limits = f"[{format_go_duration(self._min_ttl_s)}={format_go_duration(MAX_TTL_S)}]"
             raise BadRequest(f"Invalid Session TTL '{round(ttl_s * 1e9)}', must be between {limits}", field="ttl")
 
-    def _session_for(self, request: sessions_pb2.ElectRequest) -> Session:
-        """Returns the session for a candidate: the requested one or the default, always with a TTL."""
-        session = session_from_proto(request.session) if request.HasField("session") else election_session(request.key)
-        self._check_ttl(session.ttl)
-        return session if has_ttl(session) else replace(session, ttl=ELECTION_TTL)
-
     def _renew_remotely(self, session_id: str, channel: aio.Channel) -> Awaitable[tuple[Session, float | None]]:
         return SessionClient(OneServer(channel, self._leader_batches)).renew(session_id, RENEW_TIMEOUT_S)
 
-    async def _renew_and_catch_up(self, session_id: str) -> None:
-        """Renews the session of a candidate. Afterwards the local state shows whether it still holds the lock."""
-        await self._leader.run_on_leader(partial(self._expiry.renew, session_id), partial(self._renew_remotely, session_id), 0.0)
-        await self._reads.wait(Consistency.DEFAULT)
+    async def _renew_for_candidate(self, session_id: str) -> Session:
+        renew_locally, renew_remotely = partial(self._expiry.renew, session_id), partial(self._renew_remotely, session_id)
+        return (await self._leader.run_on_leader(renew_locally, renew_remotely, 0.0))[0]
 
 
 def _elect(channel: aio.Channel) -> Any:
     return sessions_pb2_grpc.SessionServiceStub(channel).Elect
-
-
-async def _apply_requests(requests: AsyncIterator[sessions_pb2.ElectRequest], candidate: Candidate) -> None:
-    """Passes each new value from the client to the candidate, which withdraws when the client closes its side of the stream."""
-    async for request in requests:
-        candidate.set_value(request.value)
-    candidate.leave()

@@ -6,9 +6,10 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from rostra.common.model.catalog import SERF_HEALTH
 from rostra.common.text.durations import parse_duration
 
-ELECTION_TTL: Final = "15s"
+DEFAULT_LOCK_DELAY_NS: Final = 15 * 10**9
 
 
 class SessionBehavior(enum.Enum):
@@ -25,7 +26,7 @@ class Session(Struct, frozen=True, gc=False):
     id: str
     node: str
     name: str = ""
-    lock_delay_ns: int = 15 * 10**9
+    lock_delay_ns: int = DEFAULT_LOCK_DELAY_NS
     behavior: SessionBehavior = SessionBehavior.RELEASE
     ttl: str = ""
     node_checks: tuple[str, ...] = ()
@@ -50,9 +51,9 @@ class DestroySession(Struct, frozen=True):
     id: str
 
 
-def election_session(key: bytes) -> Session:
-    """Returns the default session for an election candidate that has not specified one."""
-    return Session("", "", f"election of {key.decode(errors='replace')}")
+def on_node(session: Session, node: str) -> Session:
+    """Returns the session bound to a node and to its gossip health, as is the default for a session that names no node."""
+    return replace(session, node=node, node_checks=tuple(dict.fromkeys((SERF_HEALTH, *session.node_checks))))
 
 
 def with_bound_checks(session: Session) -> Session:

@@ -13,7 +13,7 @@ from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.message import DecodeError, Message
 
 from rostra.errors import Busy
-from rostra.v1.common_pb2 import ReadOptions
+from rostra.v1.common_pb2 import ReadOptions, RequestHeader
 
 DEFAULT_WAIT_S: Final = 300.0
 MAX_WAIT_S: Final = 600.0
@@ -22,6 +22,8 @@ MAX_DECODED_BYTES: Final = 1 << 20
 USUAL_BYTES: Final = 4096
 MAX_BYTES: Final = 32 * 1024 * 1024
 """The limit for all requests over ``USUAL_BYTES`` in a process's long-running calls. In memory, they take about three times as much."""
+_NO_HEADER: Final = RequestHeader()
+_NO_OPTIONS: Final = ReadOptions()
 
 
 def can_block(request: Any) -> bool:
@@ -41,14 +43,17 @@ def wait_s(options: ReadOptions) -> float:
 
 def forwarded_wait_s(path: str, data: bytes) -> float:
     """Returns ``wait_s`` for the encoded request of any unary method."""
-    request_type = blocking_request_type(path)
-    if request_type is None or len(data) > MAX_DECODED_BYTES:
-        return 0.0
-    try:
-        request = request_type.FromString(data)
-    except DecodeError:  # the server reports it
-        return 0.0
-    return max((wait_s(value) for _, value in request.ListFields() if isinstance(value, ReadOptions)), default=0.0)
+    return wait_s(forwarded_fields(path, data)[1])
+
+
+def forwarded_fields(path: str, data: bytes) -> tuple[RequestHeader, ReadOptions]:
+    """Returns the header and the options in the encoded request of any unary method. Both are empty unless the method can block."""
+    values: list[Any] = []
+    if (request_type := blocking_request_type(path)) is not None and len(data) <= MAX_DECODED_BYTES:
+        with contextlib.suppress(DecodeError):  # the server reports it
+            values = [value for _, value in request_type.FromString(data).ListFields()]
+    header = next((value for value in values if isinstance(value, RequestHeader)), _NO_HEADER)
+    return header, next((value for value in values if isinstance(value, ReadOptions)), _NO_OPTIONS)
 
 
 @cache

@@ -2,28 +2,29 @@
 
 An elected candidate must know that it no longer leads before another server lets a different candidate lead. The candidate therefore counts
 its TTL from the moment when it sent the renewal. The Raft leader counts it from the moment when it received the renewal, which is later.
+That period is the candidate's *lease*.
 """
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, Awaitable, Callable
+from collections.abc import AsyncGenerator
 from typing import Final
 
 from msgspec import Struct
 
-from rostra.catalog.driver.driver import CatalogDriver
-from rostra.catalog.serving.key_reads import get_keys
 from rostra.common.loop.stream_tasks import StreamTasks
-from rostra.common.model.changes import Command
-from rostra.common.model.keys import KeyOperation, KeyValue, KeyVerb
-from rostra.common.model.sessions import DestroySession, Session
-from rostra.common.model.topics import key_topic
+from rostra.common.model.catalog import SERF_HEALTH
+from rostra.common.model.keys import KeyOperation, KeyVerb
+from rostra.common.model.sessions import Session
 from rostra.common.text.durations import parse_duration
-from rostra.errors import BadRequest, Conflict, NotFound, RostraError
+from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied, RostraError
+from rostra.views.elections.access import ElectionAccess
 
 RETRY_DELAY_S: Final = 0.25
 """Pause after a lock was refused although nobody holds it, or after a request failed."""
-RENEWALS_PER_TTL: Final = 3
+RENEWALS_PER_LEASE: Final = 3
+MIN_FAILURE_DETECTION_S: Final = 4.0
+"""The shortest time in which gossip, with its default timing, declares a partitioned node failed."""
 
 
 class CandidateStatus(Struct, frozen=True):
@@ -35,31 +36,17 @@ class CandidateStatus(Struct, frozen=True):
 
 
 class Candidate:
-    """One client's candidacy for the lock on a key.
+    """One client's candidacy for the lock on a key. With ``releases_if_broken``, not even a broken stream causes a lock delay."""
 
-    ``write`` proposes a command and returns when this server has applied it. ``renew`` renews a session.
-    """
-
-    def __init__(
-        self,
-        driver: CatalogDriver,
-        session: Session,
-        key: bytes,
-        value: bytes,
-        *,
-        write: Callable[[Command], Awaitable[int]],
-        renew: Callable[[str], Awaitable[object]],
-    ) -> None:
-        self._driver = driver
+    def __init__(self, access: ElectionAccess, session: Session, key: bytes, value: bytes, *, releases_if_broken: bool = False) -> None:
+        self._access = access
         self._session = session
         self._key = key
         self._value = value
-        self._write = write
-        self._renew = renew
-        self._ttl_s = parse_duration(session.ttl)
+        self._releases_if_broken = releases_if_broken
         self._safe_until = 0.0
-        """The loop time until which the session cannot expire. Only the first renewal sets it, because it is not known when the Raft leader
-        started the timer of the new session."""
+        """The loop time until which no rival can hold the lock. Only the first renewal sets it, because it is not known when the Raft
+        leader started the timer of the new session."""
         self._locking: asyncio.Task[None] | None = None
         """The lock write that is in flight. It outlives the stream, because the writes of ``end`` must come after it."""
         self._wake = asyncio.Event()
@@ -84,8 +71,8 @@ class Candidate:
         """Yields the status whenever it changes. Raises ``Conflict`` if the session no longer exists."""
         last_sent: CandidateStatus | None = None
         async with StreamTasks() as tasks:
-            tasks.start(self._renew_periodically(), "catalog: election, session")
-            tasks.start(self._watch_key(), "catalog: election, key")
+            tasks.start(self._renew_periodically(), "election: session")
+            tasks.start(self._watch_key(), "election: key")
             while True:
                 self._wake.clear()
                 status = self._current_status()
@@ -98,10 +85,8 @@ class Candidate:
                     if self._exit_error is not None:
                         raise self._exit_error
                     return
-                if self._session.id not in self._driver.state.store.sessions:
-                    raise self._session_ended()
                 if self._locking is None and self._wants_to_lock():
-                    self._locking = asyncio.create_task(self._lock(), name="catalog: election, lock")
+                    self._locking = asyncio.create_task(self._lock(), name="election: lock")
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout_at(self._safe_until if status.leads else None):
                         await self._wake.wait()
@@ -115,19 +100,15 @@ class Candidate:
         try:
             if self._locking is not None:
                 await self._locking
-            if not self._may_act_as_leader:
-                with contextlib.suppress(Conflict):  # it did not lead
-                    await self._write(KeyOperation(KeyVerb.UNLOCK, self._key, session=self._session.id))
-            await self._write(DestroySession(self._session.id))
+            if self._releases_if_broken or not self._may_act_as_leader:
+                with contextlib.suppress(Conflict, PermissionDenied):  # it did not lead, or may no longer write the key
+                    await self._access.write(KeyOperation(KeyVerb.UNLOCK, self._key, session=self._session.id))
+            await self._access.destroy_session(self._session.id)
         except RostraError:
             pass  # the session expires automatically after its TTL
         finally:
             if not self.ended.done():
                 self.ended.set_result(None)
-
-    @property
-    def _key_record(self) -> KeyValue | None:
-        return next(iter(get_keys(self._driver.state, [self._key]))).record
 
     @property
     def _is_lease_valid(self) -> bool:
@@ -137,7 +118,7 @@ class Candidate:
         return Conflict(f"the session {self._session.id} ended")
 
     def _current_status(self) -> CandidateStatus:
-        record = self._key_record
+        record = self._access.record
         if record is None or not record.session:
             return CandidateStatus(leads=False)
         if record.session != self._session.id:
@@ -147,7 +128,7 @@ class Candidate:
 
     def _wants_to_lock(self) -> bool:
         """Whether a lock write is needed: the key is free, or this candidate holds it with an outdated value."""
-        record = self._key_record
+        record = self._access.record
         if record is None or not record.session:
             return self._is_lease_valid
         return record.session == self._session.id and record.value != self._value
@@ -156,9 +137,9 @@ class Candidate:
         """Tries once to acquire the lock. Runs in its own task, because ``run`` must report a loss of leadership in time, however long a
         write takes."""
         try:
-            await self._write(KeyOperation(KeyVerb.LOCK, self._key, self._value, session=self._session.id))
+            await self._access.write(KeyOperation(KeyVerb.LOCK, self._key, self._value, session=self._session.id))
         except BadRequest as error:  # a retry cannot succeed
-            self.leave(error if self._session.id in self._driver.state.store.sessions else self._session_ended())
+            self.leave(self._session_ended() if error.field == "session" else error)
         except RostraError:  # a lock delay, another candidate was faster, or there is no leader
             await asyncio.sleep(RETRY_DELAY_S)
         self._locking = None
@@ -169,18 +150,34 @@ class Candidate:
         while True:
             sent_at = loop.time()
             try:
-                await self._renew(self._session.id)
-            except NotFound:  # the state of this server may not show it yet
+                self._session = await self._access.renew_session(self._session.id)
+            except NotFound:
                 self.leave(self._session_ended())
+                return
+            except PermissionDenied as error:
+                self.leave(error)
                 return
             except RostraError:
                 await asyncio.sleep(RETRY_DELAY_S)
             else:
-                self._safe_until = sent_at + self._ttl_s
+                lease_s = _lease_s(self._session)
+                self._safe_until = sent_at + lease_s
                 self._wake.set()
-                await asyncio.sleep(sent_at + self._ttl_s / RENEWALS_PER_TTL - loop.time())
+                await asyncio.sleep(sent_at + lease_s / RENEWALS_PER_LEASE - loop.time())
 
     async def _watch_key(self) -> None:
         while True:
             self._wake.set()
-            await self._driver.publications.changed((key_topic(self._key),))
+            try:
+                await self._access.wait_for_change(self._access.record, self._session)
+            except PermissionDenied as error:
+                self.leave(error)
+                return
+            except RostraError:  # the lease runs out if this lasts
+                await asyncio.sleep(RETRY_DELAY_S)
+
+
+def _lease_s(session: Session) -> float:
+    """Returns how long after a renewal no rival can hold the lock. Gossip may invalidate the session long before its TTL."""
+    ttl_s = parse_duration(session.ttl)
+    return min(ttl_s, MIN_FAILURE_DETECTION_S + session.lock_delay_ns / 1e9) if SERF_HEALTH in session.node_checks else ttl_s

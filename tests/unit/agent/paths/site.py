@@ -75,7 +75,7 @@ class Agent:
         self.tap = tap
         views = builders.views.build(process, process.gossip(), catalog)
         process.wiring.handlers.merge(builders.dns.build(process, process.gossip(), views).handlers)
-        self.hub = views.hub
+        self.hub, self.servers = views.hub, views.servers
         self._gateway = builders.gateway.build_http(process, Colocated(views=views, control=control_for(process), catalog=catalog))
 
     async def get(self, url, who):

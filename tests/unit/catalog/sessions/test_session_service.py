@@ -345,8 +345,11 @@ async def test_a_stopping_catalog_gives_the_locks_back(ready: World) -> None:
     one = Candidacy(ready, b"one", session=in_session(lock_delay_ns=10**15))
     await one.start()
     await one.until(lambda response: response.leads)
-    await ready.role.sessions_servicer.stop()
+    await ready.role.sessions_servicer.elections.stop()
     assert isinstance(await one.end(), NotReady)
+    late = Candidacy(ready, b"two", session=in_session())
+    await late.call.write(late.first)
+    assert isinstance(await late.end(), NotReady)
     made, _ = await ready.sessions.create(session())
     assert (await ready.keys.write(KeyOperation(KeyVerb.LOCK, b"leader", session=made))).applied
 
@@ -379,9 +382,11 @@ async def test_a_session_depends_on_every_check_that_it_names(in_process_world: 
 
 
 @pytest.mark.parametrize("ttl", ["", "0", "0s", "0h0m", "-0s"])
-async def test_an_election_with_a_zero_ttl_has_the_default(in_process_world: World, ttl: str) -> None:
-    request = sessions_pb2.ElectRequest(key=b"leader", session={"ttl": ttl})
-    assert in_process_world.role.sessions_servicer._session_for(request).ttl == servicer.ELECTION_TTL
+async def test_an_election_with_a_zero_ttl_has_the_default(ready: World, ttl: str) -> None:
+    one = Candidacy(ready, b"one", session={"node": "a", "ttl": ttl})
+    (created,), _ = await ready.sessions.list(session_id=(await one.start()).session)
+    assert created.ttl == "15s"
+    one.call.cancel()
 
 
 @pytest.mark.parametrize("ttl", ["-1s", "1ns", "soon"])

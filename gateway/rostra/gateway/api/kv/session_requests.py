@@ -10,13 +10,12 @@ from typing import Any, ClassVar, Final
 from msgspec import UNSET, UnsetType, field
 
 from rostra.common.model.catalog import SERF_HEALTH
-from rostra.common.model.sessions import Session, SessionBehavior
+from rostra.common.model.sessions import DEFAULT_LOCK_DELAY_NS, Session, SessionBehavior
 from rostra.common.text.durations import parse_duration
 from rostra.gateway.api.discovery.registrations import duration_problem
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.response import Header, HttpError
 
-DEFAULT_LOCK_DELAY_NS: Final = 15 * 10**9
 MAX_LOCK_DELAY_NS: Final = 60 * 10**9
 """Consul stores longer delays, but cuts them off after this time too."""
 SECONDS_THRESHOLD: Final = 1000

@@ -1,20 +1,19 @@
 """A candidate at every phase of its timers, on a virtual clock. Its session ends after exactly its time to live."""
 
 import asyncio
-from types import SimpleNamespace
 
 import pytest
 
 from rostra.common.model.keys import KeyOperation, KeyValue, KeyVerb
 from rostra.common.model.sessions import Session
 from rostra.errors import Conflict, NoLeader, NotFound
-from rostra.views.elections import candidate as election
 from rostra.views.elections.candidate import Candidate
 from tests.unit.client.virtual_agent import OUTAGES, WAY_S, Outage, now, sweep
 
 pytestmark = pytest.mark.ci
 
 TTL_S, HOLD_S = 15, 7
+SESSION = Session("mine", "a", ttl=f"{TTL_S}s")
 
 
 class Cluster:
@@ -30,9 +29,7 @@ class Cluster:
         self._lock_s = lock_s
         self._changed = asyncio.Event()
         self._writes: list[asyncio.Task[None]] = []
-        self.store = self
-        driver = SimpleNamespace(state=self, publications=self)
-        self.candidate = Candidate(driver, Session("mine", "a", ttl=f"{TTL_S}s"), b"k", b"me", write=self._write, renew=self._renew)
+        self.candidate = Candidate(self, SESSION, b"k", b"me")
         self.stream = asyncio.create_task(self._listen())
 
     def set_holder(self, holder: str, value: bytes = b"") -> None:
@@ -40,7 +37,7 @@ class Cluster:
         self._changed.set()
         self._changed = asyncio.Event()
 
-    async def changed(self, topics: object) -> None:
+    async def wait_for_change(self, known: KeyValue, session: Session) -> None:
         await self._changed.wait()
 
     async def _listen(self) -> None:
@@ -56,17 +53,20 @@ class Cluster:
         except OSError:
             raise NoLeader from None
 
-    async def _renew(self, session: str) -> None:
+    async def renew_session(self, session: str) -> Session:
         await self._reach(WAY_S)
         if now() >= self.ends_at:
             raise NotFound("the session was invalidated")
         self.ends_at = now() + TTL_S
+        return SESSION
 
-    async def _write(self, command: object) -> int:
+    async def destroy_session(self, session: str) -> None:
+        await self.write(None)
+
+    async def write(self, command: object) -> None:
         self._writes.append(asyncio.create_task(self._apply(command)))
         self._writes[-1].add_done_callback(lambda done: done.cancelled() or done.exception())
         await asyncio.shield(self._writes[-1])
-        return 1
 
     async def _apply(self, command: object) -> None:
         verb = command.verb if isinstance(command, KeyOperation) else None
@@ -81,11 +81,6 @@ class Cluster:
             self.set_holder("")
         else:
             raise Conflict("refused")
-
-
-@pytest.fixture(autouse=True)
-def _one_key(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(election, "get_keys", lambda cluster, keys: [cluster])
 
 
 def test_no_hand_over_ends_the_lead() -> None:
