@@ -204,6 +204,7 @@ def http() -> Page:
     yield table(("parameter", "meaning"), [(code(name), cell(text)) for name, text in CONSOLE_DESCRIPTIONS.items()])
     yield "## Not served"
     yield "Except for the routes above, these paths and all below them return 501, never 404, which clients interpret as a missing key."
+    yield "The endpoints of Consul Enterprise, such as `/v1/namespaces`, return 404, as in Consul's free edition."
     yield "Without access control, `/v1/acl` and `/v1/agent/token` return 401 `ACL support disabled`."
     yield table(("path", "what it is for"), [(code(path), cell(text)) for path, text in UNSERVED.items()])
 

@@ -87,6 +87,8 @@ REFUSED = [
     "/v1/catalog/service", "/v1/catalog/node", "/v1/health/state", "/v1/agent/check/pass", "//v1/catalog/nodes", "/v1/./catalog/nodes",
     "/v1/catalog/x/../nodes?a=b&c=%22", "/v1/catalog//service//web",
     "/v1", "/v1/", "/v1/nope", "/nope", "/v1/catalog/nodes/", "/v1/catalog/register/", "/V1/catalog/nodes",
+    "/v1/namespaces", "/v1/namespace/a", "/v1/partitions", "/v1/operator/area", "/v1/operator/audit-hash", "/v1/operator/license",
+    "/v1/operator/segment", "/v1/operator/nope", "/v1/agent/metrics/nope",
     "/v1/catalog/services?ns=x", "/v1/health/service/web?ns=default", "/v1/agent/services?ns=x", "/v1/agent/checks?ns=x",
     "/v1/agent/service/web?ns=x", "/v1/agent/health/service/id/web?ns=x", "/v1/catalog/datacenters?ns=x",
     "/v1/acl/tokens", "/v1/acl/token/self", "/v1/acl/policies", "/v1/acl/info/x",

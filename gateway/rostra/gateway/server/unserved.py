@@ -1,4 +1,7 @@
-"""The responses for Consul's endpoints that rostra does not have. They are never 404, which clients interpret as a missing key."""
+"""The responses for the endpoints of Consul's free edition that rostra lacks. They are never 404, which clients read as a missing key.
+
+The endpoints of Consul Enterprise do not belong here: clients such as consul-esm recognise the free edition by their 404.
+"""
 
 from typing import Final
 
@@ -17,15 +20,12 @@ UNSERVED: Final = {
     "/v1/imported-services": "cluster peering",
     "/v1/peering": "cluster peering",
     "/v1/peerings": "cluster peering",
-    "/v1/namespace": "namespaces",
-    "/v1/namespaces": "namespaces",
-    "/v1/partition": "admin partitions",
-    "/v1/partitions": "admin partitions",
     "/v1/internal/service-virtual-ip": "the service mesh",
     "/v1/internal": "Consul's internal UI API",
     "/v1/agent/metrics/certificates": "this certificate summary (expiry times are in /v1/agent/metrics)",
-    "/v1/agent/metrics": "metrics streaming",
-    "/v1/operator": "this operator endpoint",
+    "/v1/agent/metrics/stream": "metrics streaming",
+    "/v1/operator/feature": "feature gates",
+    "/v1/operator/features": "feature gates",
     "/debug/pprof": "Go's runtime profiles",
 }
 """The missing feature for each path. An entry also covers the paths below it, unless they have a route."""
@@ -36,7 +36,7 @@ LEGACY: Final = frozenset({"create", "update", "destroy", "info", "clone", "list
 
 
 def unserved_response(path: str, *, has_access_control: bool) -> HttpResponse | None:
-    """Returns the response for a path without a route, or None if Consul does not have the path either."""
+    """Returns the response for a path without a route, or None if Consul's free edition does not have the path either."""
     if not has_access_control and any(path == each or path.startswith(f"{each}/") for each in ACL_PATHS):
         return text_response(401, "ACL support disabled")
     parts = path.split("/")

@@ -54,11 +54,25 @@ async def test_unknown_paths_are_404_without_a_word(world: World, path: str) -> 
     assert (response.status, response.body) == (404, b"")
 
 
+ENTERPRISE_PATHS = [
+    "/v1/namespace", "/v1/namespace/a", "/v1/namespaces", "/v1/partition", "/v1/partition/a", "/v1/partitions", "/v1/operator/area",
+    "/v1/operator/area/a/members", "/v1/operator/audit-hash", "/v1/operator/license", "/v1/operator/segment", "/v1/operator/utilization",
+]  # fmt: skip
+
+
 @pytest.mark.ci
-@pytest.mark.parametrize("path", ["/v1/config/a/b", "/v1/connect/ca/roots", "/v1/imported-services", "/v1/namespace/a", "/v1/namespaces",
-                                  "/v1/partition/a", "/v1/partitions", "/debug/pprof/heap"])  # fmt: skip
+@pytest.mark.parametrize("path", ENTERPRISE_PATHS)
+async def test_paths_of_consul_enterprise_are_404_as_in_the_free_edition(world: World, path: str) -> None:
+    """consul-esm 0.7.0 to 0.9.1 assigns no nodes unless ``/v1/namespaces`` succeeds or returns 404."""
+    responses = [await world.ask(method, path) for method in ("GET", "PUT", "DELETE")]
+    assert {(response.status, response.body) for response in responses} == {(404, b"")}
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("path", ["/v1/config/a/b", "/v1/connect/ca/roots", "/v1/imported-services", "/v1/operator/features",
+                                  "/v1/operator/feature/a", "/v1/agent/metrics/stream", "/debug/pprof/heap"])  # fmt: skip
 @pytest.mark.parametrize("method", ["GET", "PUT", "DELETE"])
-async def test_paths_that_are_not_served_yet_are_501_and_never_404(world: World, method: str, path: str) -> None:
+async def test_unserved_paths_of_the_free_edition_are_501(world: World, method: str, path: str) -> None:
     response = await world.ask(method, path)
     assert response.status == 501
     assert f"{path} is not served" in response.text

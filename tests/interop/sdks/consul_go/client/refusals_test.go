@@ -16,14 +16,17 @@ import (
 var refused = map[string]string{
 	`Connect\..*|DiscoveryChain\..*|(Agent|Catalog|Health)\.Connect.*`: "501.*the service mesh",
 	`Catalog\.GatewayServices|Health\.Ingress|Internal\..*`:            "501.*the service mesh",
-	`ConfigEntries\..*`:                          "501.*configuration entries",
-	`Peerings\..*|Client\.(Ex|Im)portedServices`: "501.*cluster peering",
-	`Namespaces\..*`:                             "501.*namespaces",
-	`Partitions\..*`:                             "501.*admin partitions",
-	`Census\..*|Operator\.(Area|Audit|FeatureGate|License|Segment).*`: "501.*this operator endpoint",
-	`Debug\..*`:            "501.*Go's runtime profiles",
-	`Agent\.MetricsStream`: "501.*metrics streaming",
+	`ConfigEntries\..*`:                            "501.*configuration entries",
+	`Peerings\..*|Client\.(Ex|Im)portedServices`:   "501.*cluster peering",
+	`Operator\.FeatureGate.*`:                      "501.*feature gates",
+	`Debug\..*`:                                    "501.*Go's runtime profiles",
+	`Agent\.MetricsStream`:                         "501.*metrics streaming",
 	`ACL\.(Clone|Create|Destroy|Info|List|Update)`: "410.*before Consul 1.4",
+
+	// Consul's free edition returns 404 for these, which the library reports as no error when it reads one record.
+	`(Namespaces|Partitions)\.(Create|Delete|List|Update)`: "code: 404",
+	`(Namespaces|Partitions)\.Read`:                        "^<nil>$",
+	`Census\..*|Operator\.(Area|Audit|License|Segment).*`:  "code: 404",
 }
 
 // refusalOf returns a pattern for the error of a method, or an empty string if rostra serves it.
@@ -36,7 +39,7 @@ func refusalOf(method string) string {
 	return ""
 }
 
-// refusals calls each of these methods. A 404 would make several of them report an empty result and no error.
+// refusals calls each of these methods.
 func refusals(t *testing.T, client *api.Client) {
 	for _, name := range allMethods() {
 		reason := refusalOf(name)
