@@ -139,7 +139,8 @@ def test_a_token_is_created_shown_and_deleted(visitor: Visitor, guarded: Deploym
     visitor.click("Review …")
     visitor.click("Create")
     expect(visitor.page.get_by_role("heading", level=1)).to_have_text('<b>"job"</b>')
-    path = f"/v1/acl/token/{visitor.page.url.rpartition('/')[2]}"
+    address = visitor.page.url
+    path = f"/v1/acl/token/{address.rpartition('/')[2]}"
     token = guarded.api.get(path).json()
     assert [link["Name"] for link in token["Policies"]] == ["shop"]
     assert token["ServiceIdentities"] == [{"ServiceName": "api", "Datacenters": ["dc1"]}, {"ServiceName": "web"}]
@@ -150,7 +151,9 @@ def test_a_token_is_created_shown_and_deleted(visitor: Visitor, guarded: Deploym
     visitor.click("Delete …")
     visitor.click("Delete")
     expect(visitor.page.get_by_role("link", name="reader", exact=True)).to_be_visible()
-    assert guarded.api.get(path).status_code == 404
+    assert guarded.api.get(path).status_code == 403
+    visitor.open(address.partition("/ui/")[2])
+    expect(visitor.page.get_by_text("Not found. It may have been deleted.")).to_be_visible()
 
 
 def test_the_addresses_of_consuls_console(visitor: Visitor) -> None:

@@ -253,7 +253,7 @@ def masked_text(text: str) -> str:
 def as_before(line: str, response: tuple[int, Any]) -> tuple[int, Any]:
     """Without what later versions of Consul have changed, and the type of auth method that only Consul Enterprise has."""
     status, items = response
-    if status == 404 and items.endswith(": ACL not found"):
+    if response == (404, "Requested policy does not exist: ACL not found"):
         return 403, "ACL not found"
     if isinstance(items, str):
         return status, items.replace("[jwt kubernetes oidc]", "[jwt kubernetes]")

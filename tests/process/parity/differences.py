@@ -214,6 +214,9 @@ DIFFERENCES: Final = [
         token=UNKNOWN_TOKEN,
     ),
     Difference(
+        "an unknown accessor ID in `GetAclRecord`", "AclService/GetAclRecord", {"kind": "ACL_KIND_TOKEN", "id": UUID}, "NOT_FOUND", "403"
+    ),
+    Difference(
         "`SetAutopilot` with an outdated index",
         "CatalogService/SetAutopilot",
         {"change": {"configuration": {}, "only_at_index": 1}},

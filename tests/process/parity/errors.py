@@ -38,7 +38,7 @@ _OTHER_STATUS: Final = {
     "AgentService/DeregisterService": [("NOT_FOUND", "200 $")],
     "AgentService/DeregisterCheck": [("NOT_FOUND", "200 $")],
     "CatalogService/SetAutopilot": [("FAILED_PRECONDITION", "200 false")],
-    "AclService/GetAclRecord": [("NOT_FOUND", "404 .*ACL not found|404 $")],
+    "AclService/GetAclRecord": [("NOT_FOUND", "403 ACL not found|404 .*ACL not found|404 $")],
     "QueryService/ExecuteQuery": [("NOT_FOUND|INVALID_ARGUMENT", "403 ACL not found")],
 }
 """These are among the ``differences``."""

@@ -179,6 +179,8 @@ class AclEndpoints(AclEndpointGroup):
         try:
             result = await self._wait(self._acl_client(request).get(kind, record_id, options, name=name), options)
         except NotFound:
+            if kind is AccessKind.TOKEN:  # as in Consul; py-consul would return None for a 404
+                raise PermissionDenied(ACL_NOT_FOUND) from None
             return _missing(kind)
         return self._json(request, acl_record(result.value), _read_headers(result))
 
@@ -189,9 +191,7 @@ class AclEndpoints(AclEndpointGroup):
         try:
             result = await self._wait(self._acl_client(request).expanded(accessor_id, options), options)
         except NotFound:
-            if secret:  # the caller's own token has just been deleted
-                raise PermissionDenied(ACL_NOT_FOUND) from None
-            return _missing(AccessKind.TOKEN)
+            raise PermissionDenied(ACL_NOT_FOUND) from None
         token, expansion = result.value
         return self._json(request, expanded_record(replace(token, secret_id=secret or token.secret_id), expansion), _read_headers(result))
 
@@ -210,10 +210,10 @@ def _is_own_token(kind: AccessKind, request: Request) -> bool:
 
 
 def _missing(kind: AccessKind) -> HttpResponse:
-    """Returns the response for a record that does not exist. Clients written for Consul before 1.15, which returned 403 for a policy or a
-    token, search the text for ``ACL not found``."""
-    if kind in (AccessKind.POLICY, AccessKind.TOKEN):
-        return text_response(404, f"Requested {kind.name.lower()} does not exist: {ACL_NOT_FOUND}")
+    """Returns the response for a missing record other than a token. Clients written for Consul before 1.15, which returned 403 for a
+    policy, search the text for ``ACL not found``."""
+    if kind is AccessKind.POLICY:
+        return text_response(404, f"Requested policy does not exist: {ACL_NOT_FOUND}")
     return HttpResponse(404)
 
 

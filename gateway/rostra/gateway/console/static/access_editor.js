@@ -6,7 +6,7 @@ import { change, Conflict, difference, review } from "./dialogs.js";
 import { merge } from "./difference.js";
 import { h } from "./dom.js";
 import { copy, curl, select, SELF } from "./parts.js";
-import { mayWrite, recordLink } from "./permissions.js";
+import { isRejected, mayWrite, recordLink } from "./permissions.js";
 import { to } from "./routes.js";
 import { agent, get, withQuery, write } from "./server.js";
 import { exactly } from "./times.js";
@@ -41,6 +41,8 @@ export function recordTitle(page, kind, id) {
 /** Shows the record, or the editor if the record has an unsaved edit. @param {Page} page @param {string} kind @param {string} id */
 export function recordView(page, kind, id) {
   const { response, failure } = load(page, kind, id);
+  // A missing token has the same response as a request with an unknown token.
+  if (!response && failure?.message.includes("ACL not found") && !isRejected(page)) return h("p", { class: "notice" }, t("error.404"));
   if (!response) return h("p", { class: failure && "notice" }, failure ? explain(failure) : t("live.loading"));
   if (drafts.has(`${kind} ${response[KINDS[kind].id]}`) && mayWrite(page, "acl")) return editor(page, kind, response);
   const texts = textsOf(kind, response);

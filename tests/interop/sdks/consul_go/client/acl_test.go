@@ -100,12 +100,12 @@ func missingRecords(t *testing.T, client *api.Client) {
 	} else {
 		require.Nil(t, result(acl.PolicyReadByName("absent", nil)))
 		_, _, err := acl.TokenReadExpanded(unknownID, nil)
-		requireStatus(t, err, status, "ACL not found")
+		requireStatus(t, err, "403", "ACL not found")
 	}
 	_, _, err := acl.PolicyRead(unknownID, nil)
 	requireStatus(t, err, status, "ACL not found")
 	_, _, err = acl.TokenRead(unknownID, nil)
-	requireStatus(t, err, status, "ACL not found")
+	requireStatus(t, err, "403", "ACL not found")
 
 	powerless := result(acl.TokenCreate(&api.ACLToken{}, nil))
 	for _, name := range []string{"absent", "global-management"} {

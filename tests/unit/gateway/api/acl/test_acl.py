@@ -52,11 +52,23 @@ async def test_a_token_is_bootstrapped_and_shows_itself(guarded: World) -> None:
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("path", ["policy/name/absent", f"policy/{ID}", f"token/{ID}", f"token/{ID}?expanded"])
-async def test_a_missing_record_is_404_and_an_unknown_secret_is_403(guarded: World, path: str) -> None:
+@pytest.mark.parametrize(
+    ("path", "status", "text"),
+    [
+        (f"token/{ID}", 403, "ACL not found"),
+        (f"token/{ID}?expanded", 403, "ACL not found"),
+        (f"policy/{ID}", 404, "Requested policy does not exist: ACL not found"),
+        ("policy/name/absent", 404, "Requested policy does not exist: ACL not found"),
+        (f"role/{ID}", 404, ""),
+        ("role/name/absent", 404, ""),
+        ("auth-method/absent", 404, ""),
+        (f"binding-rule/{ID}", 404, ""),
+    ],
+)
+async def test_a_missing_token_is_403_and_any_other_missing_record_is_404(guarded: World, path: str, status: int, text: str) -> None:
     secret = (await made(guarded, "bootstrap", ""))["SecretID"]
     missing = await guarded.get(f"/v1/acl/{path}", {"X-Consul-Token": secret})
-    assert (missing.status, missing.text.endswith("ACL not found")) == (404, True)
+    assert (missing.status, missing.text) == (status, text)
     unknown = await guarded.get(f"/v1/acl/{path}", {"X-Consul-Token": ID})
     assert (unknown.status, unknown.text) == (403, "ACL not found")
 
