@@ -18,7 +18,17 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.common.agent_api.rules import MAX_SYNC_BYTES, command_bytes
-from rostra.common.model.catalog import NO_DEFINITION, SERF_HEALTH, Check, Deregistration, HealthStatus, Node, Registration, Service
+from rostra.common.model.catalog import (
+    LEADER_CHECKS,
+    NO_DEFINITION,
+    SERF_HEALTH,
+    Check,
+    Deregistration,
+    HealthStatus,
+    Node,
+    Registration,
+    Service,
+)
 from rostra.common.model.refused_entry import RefusedEntry
 from rostra.common.model.topics import NODE_ENTRY_KEY, SEPARATOR, Value, node_check_key, node_service_key
 from rostra.local.core import MAINTENANCE, LocalState
@@ -30,8 +40,8 @@ from rostra.local.write_order import WriteOrder, owner_of
 
 MAX_CHECKS_PER_COMMAND: Final = 32
 """Maximum number of checks that one command carries together with their service."""
-_SERF_HEALTH_KEY: Final = catalog_key(node_check_key(SERF_HEALTH))
-"""The leader maintains this check. An agent never removes it, even if it has had a check of its own with this ID."""
+_LEADER_KEYS: Final = frozenset(map(node_check_key, LEADER_CHECKS))
+"""The leader maintains these checks. An agent never removes one, even if it has had a check of its own with that ID."""
 
 type Entry = Node | Service | Check
 
@@ -340,7 +350,7 @@ class AntiEntropy:
             return  # the catalog may have a better status, and overwriting it would invalidate the sessions bound to the check
         if local is None:
             self._output_due.pop(key, None)
-            if key in self._in_catalog and key != _SERF_HEALTH_KEY and not self._may_return(remote):
+            if key in self._in_catalog and key not in _LEADER_KEYS and not self._may_return(remote):
                 self._due_keys[key] = None
         elif remote is None or not same(remote, local):
             self._output_due.pop(key, None)

@@ -7,10 +7,11 @@ import pytest
 
 from tests.support.waiting import eventually
 
+from ..deploy.previous import NoHistory, commit_of, prepared_version
 from ..harness.defaults import SOON_S
 from ..harness.deployment import HOST, ROLES
 
-pytestmark = [pytest.mark.process, pytest.mark.ci]
+pytestmark = pytest.mark.process
 
 
 @pytest.fixture
@@ -35,6 +36,7 @@ def rebooted(start_six):
     return node, session
 
 
+@pytest.mark.ci
 def test_a_reboot_keeps_the_sessions(rebooted):
     node, session = rebooted
     node.start()
@@ -42,6 +44,7 @@ def test_a_reboot_keeps_the_sessions(rebooted):
     assert (lock.status_code, lock.is_success and lock.json()[0].get("Session")) == (200, session)
 
 
+@pytest.mark.ci
 def test_a_result_from_before_the_reboot_does_not_count(rebooted):
     node, _ = rebooted
     eventually(lambda: node.dns.code("dead.service.consul") == "NXDOMAIN", SOON_S, "DNS drops the old result")
@@ -49,6 +52,30 @@ def test_a_result_from_before_the_reboot_does_not_count(rebooted):
     node.start()
     eventually(lambda: node.dns.addresses("unchecked.service.consul"), SOON_S, "the node's services return")
     eventually(lambda: checks(node) == {"serfHealth": "passing", "service:dead": "critical"}, SOON_S, "the new result")
+    assert_only_the_leader_removed_its_check(node)
+
+
+def test_a_leader_of_version_0_12_returns_the_services_too(rebooted):
+    node, _ = rebooted
+    current = node.program
+    try:
+        node.program = prepared_version(commit_of("0.12.0"))
+    except NoHistory as reason:
+        pytest.skip(str(reason))
+    eventually(lambda: "_node_unchecked" in checks(node), SOON_S, "the leader adds its check")
+    for role in ("consensus", "catalog"):
+        node.running[role].kill()
+        node.start_one(role)
+    node.program = current
+    node.start()
+    eventually(lambda: node.dns.addresses("unchecked.service.consul"), SOON_S, "the node's services return")
+    assert_only_the_leader_removed_its_check(node)
+
+
+def assert_only_the_leader_removed_its_check(node):
+    """If ``local`` removed it before gossip's tag has changed, the leader would add it again."""
+    node.running["catalog"].wait_for_line("is running its checks again")
+    assert "_node_unchecked" not in node.running["local"].output
 
 
 def checks(node):

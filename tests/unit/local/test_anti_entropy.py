@@ -87,17 +87,18 @@ def test_long_outputs_are_sent_in_commands_that_consensus_takes(service: Service
     assert {check.status for check in pair.catalog.checks.values()} == {HealthStatus.CRITICAL}
 
 
-def test_what_the_agent_does_not_know_is_removed_but_never_serf_health() -> None:
+def test_what_the_agent_does_not_know_is_removed_but_never_a_check_of_the_leader() -> None:
     pair = Pair()
     pair.compare()
     pair.catalog.services["stray"] = Service("stray", "stray")
     pair.catalog.checks |= {
         "serfHealth": Check("n1", "serfHealth", "Serf Health Status", HealthStatus.PASSING),
+        "_node_unchecked": Check("n1", "_node_unchecked", "Health Checker", HealthStatus.CRITICAL),
         "old": Check("n1", "old", "old"),
         "of stray": Check("n1", "of stray", "x", service_id="stray"),
     }
     assert pair.compare() == ["removal of service 'stray'", "removal of check 'old'"]
-    assert list(pair.catalog.checks) == ["serfHealth"]
+    assert list(pair.catalog.checks) == ["serfHealth", "_node_unchecked"]
 
 
 def test_what_others_changed_is_put_right() -> None:
@@ -350,7 +351,7 @@ def test_what_an_output_costs_does_not_grow_with_how_many_are_held_back() -> Non
     assert lines_for_a_heartbeat(500) < 1.2 * lines_for_a_heartbeat(50)
 
 
-@pytest.mark.parametrize("check_id", ["serfHealth", "SERFHEALTH"])
+@pytest.mark.parametrize("check_id", ["serfHealth", "SERFHEALTH", "_node_unchecked"])
 def test_the_check_of_the_leader_is_not_removed_with_a_stored_check_that_has_its_id(check_id: str) -> None:
     pair = Pair()
     pair.compare()

@@ -10,7 +10,7 @@ from .guarded_node import guarded_node
 from .registrations import check, registration
 
 
-@pytest.mark.parametrize("check_id", ["serfHealth", "SERFhealth", "_node_maintenance", "_service_maintenance:d1"])
+@pytest.mark.parametrize("check_id", ["serfHealth", "SERFhealth", "_node_unchecked", "_node_maintenance", "_service_maintenance:d1"])
 async def test_a_reserved_id_is_refused(tmp_path: Path, check_id: str) -> None:
     async with guarded_node(tmp_path) as node:
         before = node.state

@@ -16,7 +16,17 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.catalog.store.store import Store, fold
-from rostra.common.model.catalog import CONSUL_SERVICE, SERF_HEALTH, Check, Deregistration, HealthStatus, Node, Registration, Service
+from rostra.common.model.catalog import (
+    CONSUL_SERVICE,
+    OUTDATED_CHECK,
+    SERF_HEALTH,
+    Check,
+    Deregistration,
+    HealthStatus,
+    Node,
+    Registration,
+    Service,
+)
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.processes import AWAITS_TAG, OUTDATED_RESULTS, down_roles
 from rostra.common.model.runners import RUNNER_CHECK
@@ -28,7 +38,6 @@ ALIVE_OUTPUT: Final = "Agent alive and reachable"
 FAILED_OUTPUT: Final = "Agent not live or unreachable"
 UNCHECKED_OUTPUT: Final = "Agent alive, but its local role does not run: nobody runs its checks"
 ISOLATED_OUTPUT: Final = "This runner gossips, but reaches no server."
-OUTDATED_CHECK: Final = "_node_unchecked"
 OUTDATED_NAME: Final = "Health Checker"
 OUTDATED_OUTPUT: Final = "The node has restarted, and its health checker has not started, or reaches no catalog. Its results are outdated."
 
@@ -180,8 +189,8 @@ def _outdated_results(store: Store, member: Member) -> Iterator[Reconciliation]:
     """Adds a failing node check while the node's other results are outdated, as after a reboot. Unlike ``serfHealth``, it invalidates no
     session.
 
-    The agent removes this check during its sync, like any check that it does not know. The leader also removes it once the local role has
-    reported, because it may have added the check after that sync.
+    The check is removed once the member's tags show that the local role has synced. Only the leader may remove it: the tags change after
+    that sync, and the leader would add the check again in between.
     """
     has_check = (fold(member.name), OUTDATED_CHECK) in store.checks
     is_outdated = member.tags.get(AWAITS_TAG) == OUTDATED_RESULTS

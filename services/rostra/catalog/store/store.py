@@ -29,7 +29,17 @@ from rostra.catalog.store.undo import Journal, Touched
 from rostra.catalog.store.untracked import untracked
 from rostra.catalog.store.virtual_index import VirtualIndex, needs_runner
 from rostra.common.model.address_parsing import canonical_address
-from rostra.common.model.catalog import CONSUL_SERVICE, SERF_HEALTH, Check, HealthStatus, Node, Service, ServiceInstance, ServiceSummary
+from rostra.common.model.catalog import (
+    CONSUL_SERVICE,
+    LEADER_CHECKS,
+    SERF_HEALTH,
+    Check,
+    HealthStatus,
+    Node,
+    Service,
+    ServiceInstance,
+    ServiceSummary,
+)
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.topics import (
     ANY_CHECKS,
@@ -113,8 +123,8 @@ class Store:
         self.change_marker = object()
         """Replaced by a new object whenever a node, a service or a check changes, so that caches can detect a change."""
         self.agents_change_marker = object()
-        """Replaced when a node, a ``serfHealth`` check or the service of a server changes. Unlike a counter, it never equals the marker of
-        another store."""
+        """Replaced when a node, one of ``LEADER_CHECKS`` or the service of a server changes. Unlike a counter, it never equals the marker
+        of another store."""
         self.addresses: KeyGroups[str] = KeyGroups()
         """The keys of the instances that have an IP address of their own, by ``canonical_address``."""
         self._node_of_id: dict[str, str] = untracked({})
@@ -354,8 +364,9 @@ class Store:
         self.runner_checks.pop(key, None)
         if check is not None and needs_runner(check):
             self.runner_checks[key] = check
-        if key[1] == _SERF_HEALTH:
+        if key[1] in LEADER_CHECKS:
             self.agents_change_marker = object()
+        if key[1] == _SERF_HEALTH:
             if check is None:
                 self.agents.pop(key[0], None)
             else:

@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec.structs import astuple, replace
 
-from rostra.common.model.catalog import SERF_HEALTH, Check, CheckDefinition, Service, ServiceAddress, Weights, maintenance_check_id
+from rostra.common.model.catalog import LEADER_CHECKS, Check, CheckDefinition, Service, ServiceAddress, Weights, maintenance_check_id
 from rostra.common.model.check_kinds import CHECK_KINDS, CheckKind
 from rostra.common.model.proxies import with_upstream_types
 from rostra.common.model.rules import are_valid_weights, check_service_and_checks, has_foreign_id
@@ -113,12 +113,12 @@ def name_checks(service: Service, checks: Sequence[Check]) -> list[Check]:
 
 
 def refuse_reserved_ids(checks: Sequence[Check]) -> None:
-    """Raises ``BadRequest`` if a client registers a check with a reserved ID. Reserved IDs are ``serfHealth`` and, for a service's check,
-    the maintenance IDs of the node and of other services. Stored and configured checks are exempt: if one were refused, its service would
-    appear healthy without it."""
+    """Raises ``BadRequest`` if a client registers a check with a reserved ID. Reserved IDs are ``LEADER_CHECKS`` and, for a service's
+    check, the maintenance IDs of the node and of other services. Stored and configured checks are exempt: if one were refused, its service
+    would appear healthy without it."""
     for check in checks:
         check_id = check.check_id or check.name
-        if check_id.lower() == SERF_HEALTH.lower() or has_foreign_id(check):
+        if check_id.lower() in LEADER_CHECKS or has_foreign_id(check):
             raise BadRequest(f'CheckID "{check_id}" is reserved: choose another one', field="CheckID")
 
 

@@ -23,6 +23,12 @@ from rostra.version import CONSUL_VERSION
 SERF_HEALTH: Final = "serfHealth"
 """ID of the check on every member's node that shows whether gossip sees the member alive."""
 
+OUTDATED_CHECK: Final = "_node_unchecked"
+"""ID of the critical check on a node whose other check results are outdated, as after a reboot."""
+
+LEADER_CHECKS: Final = frozenset({SERF_HEALTH.lower(), OUTDATED_CHECK})
+"""The lower-case IDs of the checks that the leader derives from gossip. Agents neither add nor remove them."""
+
 NODE_MAINTENANCE: Final = "_node_maintenance"
 """ID of the critical check on a node that an operator put into maintenance."""
 

@@ -9,7 +9,7 @@ from rostra.common.model.catalog import HealthStatus, Service
 from rostra.common.model.members import MemberStatus
 
 from ..conftest import World
-from ..helpers import ID_1, ID_2, ID_3, member, registration, service
+from ..helpers import ID_1, ID_2, ID_3, check, member, registration, service
 from .reconciled import a_server, book, health
 
 
@@ -22,12 +22,12 @@ async def test_a_member_that_joins_gets_its_node_health_and_service(in_process_w
     await in_process_world.until(
         lambda: health(in_process_world, "s") is HealthStatus.PASSING and health(in_process_world, "c") is HealthStatus.PASSING
     )
-    node, check = book(in_process_world).node("s"), book(in_process_world).check("s", "serfHealth")
+    node, serf_health = book(in_process_world).node("s"), book(in_process_world).check("s", "serfHealth")
     assert node is not None
     assert (node.id, node.address) == (ID_3, "10.0.0.1")
     assert node.tagged_addresses == {"lan": "10.0.0.1", "lan_ipv4": "10.0.0.1", "wan": "10.0.0.1", "wan_ipv4": "10.0.0.1"}
-    assert check is not None
-    assert (check.name, check.output) == ("Serf Health Status", "Agent alive and reachable")
+    assert serf_health is not None
+    assert (serf_health.name, serf_health.output) == ("Serf Health Status", "Agent alive and reachable")
     consul = book(in_process_world).service("s", "consul")
     assert consul is not None
     assert (consul.name, consul.port) == ("consul", 8300)
@@ -49,6 +49,18 @@ async def test_one_that_fails_turns_critical_and_keeps_its_services_and_returns_
     assert isinstance(book(in_process_world).service("c", "web"), Service)
     in_process_world.gossip.change(member("c"))
     await in_process_world.until(lambda: health(in_process_world, "c") is HealthStatus.PASSING)
+
+
+async def test_a_full_comparison_removes_the_check_of_a_reboot_that_another_writer_has_added(in_process_world: World) -> None:
+    world, members = in_process_world, in_process_world.role.members
+    world.consensus.lead(1, here=True)
+    world.gossip.change(member("c"))
+    await world.until(lambda: health(world, "c") is HealthStatus.PASSING)
+    members.compare_all()  # it finds no difference, so the leader skips further ones until an input changes
+    await world.until(lambda: not members.changed.is_set())
+    await world.client.register(registration("c", node_id=ID_1, skip=True, checks=(check("_node_unchecked", HealthStatus.CRITICAL),)))
+    members.compare_all()
+    await world.until(lambda: book(world).check("c", "_node_unchecked") is None)
 
 
 @pytest.mark.ci
