@@ -33,6 +33,7 @@ class FakeConsensus(Partial):
         self.changed = asyncio.Event()
         self.term = 1
         self.is_leader = False
+        self.leader, self.leader_address = "n1", "10.0.0.9:8300"
         self.deaf = self.forgetful = self.down = self.silent = False
         self.knows_at_once = False
         self.disputed: set[str] = set()
@@ -240,8 +241,8 @@ class FakeConsensus(Partial):
                 changed = self.changed
                 leadership = pb.Leadership(
                     term=self.term,
-                    leader="n1" if self.term else "",
-                    leader_address="10.0.0.9:8300" if self.term else "",
+                    leader=self.leader if self.term else "",
+                    leader_address=self.leader_address if self.term else "",
                     is_leader=self.is_leader,
                     commit_index=self.last_index,
                 )

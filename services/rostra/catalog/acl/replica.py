@@ -86,7 +86,8 @@ class AccessReplica:
         while True:
             if not self._leader.is_here:
                 with contextlib.suppress(RostraError):  # without a response, the last proof ages
-                    self._adopt_leader_status(await AccessReplicationClient(await self._leader.get()).status(AGE_CHECK_INTERVAL_S))
+                    async with self._leader.until_replaced():
+                        self._adopt_leader_status(await AccessReplicationClient(await self._leader.get()).status(AGE_CHECK_INTERVAL_S))
             self._update_trouble()
             await asyncio.sleep(AGE_CHECK_INTERVAL_S)
 

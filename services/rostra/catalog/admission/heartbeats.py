@@ -98,5 +98,6 @@ class Heartbeats:
     async def _call_leader(self, request: TrackReplicasRequest) -> TrackReplicasResponse:
         if self._parts.leader.is_here:
             return self.track(request)
-        stub = CatalogStreamServiceStub(await self._parts.leader.get())
-        return await response_of(stub.TrackReplicas(request, timeout=LEADER_TIMEOUT_S))
+        async with self._parts.leader.until_replaced():
+            stub = CatalogStreamServiceStub(await self._parts.leader.get())
+            return await response_of(stub.TrackReplicas(request, timeout=LEADER_TIMEOUT_S))

@@ -80,7 +80,8 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
     async def GetSecrets(self, request: secrets_pb2.GetSecretsRequest, context: Any) -> Any:
         caller = await self._fresh_caller(request.header)
         if self._must_forward():
-            return await self._forward_to_leader("GetSecrets", request, context)
+            async with self._leader.until_replaced():
+                return await self._forward_to_leader("GetSecrets", request, context)
         caller.require(Resource.KEYRING, Level.READ)
         return secrets_pb2.GetSecretsResponse(status=await self._status(caller))
 

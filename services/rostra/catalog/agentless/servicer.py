@@ -7,8 +7,8 @@ batch of TTL heartbeats.
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, Awaitable, Callable
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
@@ -35,13 +35,13 @@ from rostra.common.role_clients.calls import OneServer
 from rostra.common.rpc.batches.calling import Batches
 from rostra.common.rpc.caller import CLIENT, client_addresses
 from rostra.common.rpc.hold_time import HOLD_S
-from rostra.errors import BadRequest, NotLeader, PermissionDenied
+from rostra.errors import BadRequest, PermissionDenied
 from rostra.v1 import agent_pb2, agentless_pb2, catalog_pb2
 from rostra.v1.agentless_pb2_grpc import AgentlessServiceServicer, AgentlessServiceStub
 from rostra.v1.common_pb2 import ConnectedReplica
 
 ATTEMPT_S: Final = 2.0
-"""How long a follower waits for the leader before it tries again, perhaps with a new leader."""
+"""How long a follower waits for the leader before it tries again."""
 CHANGE_ATTEMPT_S: Final = HOLD_S + 1
 """The same timeout for a write, which may wait in the leader's write queue for up to ``HOLD_S``."""
 MAX_REPORT_BYTES: Final = 512
@@ -132,31 +132,11 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
         async def forward(channel: aio.Channel) -> Any:
             reset_token = CLIENT.set(client_addresses()[0])  # for the leader's audit log
             try:
-                async with self._until_another_leader():
-                    return await AgentlessClient(OneServer(channel, self._to_leader)).forward(method, request, attempt_s)
+                return await AgentlessClient(OneServer(channel, self._to_leader)).forward(method, request, attempt_s)
             finally:
                 CLIENT.reset(reset_token)
 
         return await self._leader.run_on_leader(run_locally, forward, timeout_s(request.header))
-
-    @asynccontextmanager
-    async def _until_another_leader(self) -> AsyncGenerator[None]:
-        """Interrupts the block with ``NotLeader`` when another leader is elected, so that a frozen leader does not use up the timeout."""
-        leader = self._leadership.current.leader
-
-        def on_leader_change() -> None:
-            if self._leadership.current.leader not in ("", leader) and not limit.expired():
-                limit.reschedule(0)
-
-        try:
-            async with asyncio.timeout(None) as limit:
-                stop_listening = self._leadership.listen(on_leader_change)
-                try:
-                    yield
-                finally:
-                    stop_listening()
-        except TimeoutError:
-            raise NotLeader from None
 
     async def _fresh_view(self, request: agentless_pb2.GetVirtualNodeRequest) -> tuple[NodeView, Guard]:
         await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))

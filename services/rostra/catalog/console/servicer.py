@@ -222,8 +222,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         if (response.agentless.gateways == GATEWAY_PRESENCE_UNKNOWN or self._heartbeats.is_refused) and not self._leader.is_here:
             # with ACLs but no certificates, the leader refuses this server's own query, so forward the caller's request with its token
             with suppress(RostraError):
-                leader = ConsoleServiceStub(await self._leader.get())
-                response = await response_of(leader.CountUnrunChecks(request, timeout=LEADER_TIMEOUT_S / 2))
+                response = await self._call_leader("CountUnrunChecks", request)
         response.meta.CopyFrom(meta)
         return response
 
@@ -273,13 +272,15 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         gateways = (await self._heartbeats.survey()).gateways
         if gateways == GATEWAY_PRESENCE_UNKNOWN and not self._leader.is_here:
             with suppress(RostraError):  # with the caller's token, as in CountUnrunChecks
-                leader = ConsoleServiceStub(await self._leader.get())
                 instance = console_pb2.ListInstancesRequest(node=request.node, id=request.id)
-                response: console_pb2.ListInstancesResponse = await response_of(
-                    leader.ListInstances(instance, timeout=LEADER_TIMEOUT_S / 2)
-                )
+                response: console_pb2.ListInstancesResponse = await self._call_leader("ListInstances", instance)
                 return response.gateways or gateways
         return gateways
+
+    async def _call_leader(self, method: str, request: Any) -> Any:
+        async with self._leader.until_replaced():
+            stub = ConsoleServiceStub(await self._leader.get())
+            return await response_of(getattr(stub, method)(request, timeout=LEADER_TIMEOUT_S / 2))
 
     async def _wait_for_health(self, request: console_pb2.GetOverviewRequest) -> common_pb2.ReadOptions:
         """During the first ``KEYS_DELAY_MS`` of a blocking query, waits only for a health change. Returns the options for the remaining

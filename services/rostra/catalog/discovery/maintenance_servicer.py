@@ -81,7 +81,8 @@ class MaintenanceServicer(Servicer, MaintenanceServiceServicer):
     @in_any_datacenter(MaintenanceServiceStub)
     async def FetchMaintenanceOrders(self, request: maintenance_pb2.FetchMaintenanceOrdersRequest, context: Any) -> Any:
         if not self._leader.is_here:
-            return await self._forward_to_leader("FetchMaintenanceOrders", request, context)
+            async with self._leader.until_replaced():
+                return await self._forward_to_leader("FetchMaintenanceOrders", request, context)
         self._require_node(await self._reads.caller(request.header), request.node)
         orders = [maintenance_pb2.MaintenanceOrder(**asdict(order)) for order in self._orders.fetch(request.node)]
         return maintenance_pb2.FetchMaintenanceOrdersResponse(orders=orders)
@@ -89,7 +90,8 @@ class MaintenanceServicer(Servicer, MaintenanceServiceServicer):
     @in_any_datacenter(MaintenanceServiceStub)
     async def ReportMaintenance(self, request: maintenance_pb2.ReportMaintenanceRequest, context: Any) -> Any:
         if not self._leader.is_here:
-            return await self._forward_to_leader("ReportMaintenance", request, context)
+            async with self._leader.until_replaced():
+                return await self._forward_to_leader("ReportMaintenance", request, context)
         self._require_node(await self._fresh_caller(request.header), request.node)
         self._orders.report(request.node, request.id, request.refusal[:MAX_REASON_BYTES])
         return maintenance_pb2.ReportMaintenanceResponse()

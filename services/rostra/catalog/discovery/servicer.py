@@ -126,7 +126,8 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
         (await self._reads.caller(request.header)).require(Resource.OPERATOR, Level.READ)
         if self._leader.is_here:  # only the leader knows the state of the servers
             return autopilot_state_to_proto(await self._autopilot.state())
-        return autopilot_state_to_proto(await CatalogClient(await self._leader.get()).get_autopilot(LEADER_TIMEOUT_S))
+        async with self._leader.until_replaced():
+            return autopilot_state_to_proto(await CatalogClient(await self._leader.get()).get_autopilot(LEADER_TIMEOUT_S))
 
     @in_any_datacenter(CatalogServiceStub)
     async def SetAutopilot(self, request: catalog_pb2.SetAutopilotRequest, context: Any) -> catalog_pb2.SetAutopilotResponse:

@@ -17,5 +17,6 @@
 ``pages``           lists that are larger than a message
 ``fragments``       encoded records, which are concatenated to form a list
 ``first_response``  one request to several servers, for reads that must not wait for one that hangs
+``leader_calls``    ends the calls that wait at a former leader
 ``hold_time``       how long a request waits for a leader
 """

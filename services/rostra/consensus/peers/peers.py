@@ -20,6 +20,7 @@ from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.channels import Connector, MetadataChannel
 from rostra.common.rpc.hello import make_hello
 from rostra.common.rpc.hold_time import HOLD_S
+from rostra.common.rpc.leader_calls import LeaderCalls
 from rostra.common.rpc.status import error_from_rpc, require_decoded
 from rostra.consensus.core.configuration import Configuration
 from rostra.consensus.core.messages import Message
@@ -103,6 +104,7 @@ class Peers:
         self.ticket_check = TicketCheck(self._other_servers, self._request_ticket)
         self._links: dict[PeerId, Link] = {}
         self._forwarders: dict[PeerId, Forwarder] = {}
+        self._leader_calls = LeaderCalls[PeerId]()
         self._tasks: asyncio.TaskGroup | None = None
         self._channels: dict[tuple[str, str], tuple[PeerId, aio.Channel]] = {}
         """The open channels by node ID and address, each with the peer for which the address was looked up."""
@@ -162,7 +164,8 @@ class Peers:
         return forwarder
 
     def leader_changed(self, leader: PeerId) -> None:
-        """Completes the proposals that were forwarded to any former leader with ``UnknownOutcome``."""
+        """Completes the proposals that were forwarded to any former leader with ``UnknownOutcome``, and the reads with ``Unavailable``."""
+        self._leader_calls.on_leader(leader)
         for former, forwarder in self._forwarders.items():
             if former != leader:
                 forwarder.give_up("another server has become leader")
@@ -229,9 +232,9 @@ class Peers:
 
     async def get_leader_configuration(self, leader: PeerId) -> consensus_pb2.GetConfigurationResponse:
         """Returns the Raft configuration as the leader knows it."""
-        return await _await_rpc(
-            self._consensus_stub(leader).GetConfiguration(consensus_pb2.GetConfigurationRequest(), timeout=CALL_TIMEOUT_S)
-        )
+        request = consensus_pb2.GetConfigurationRequest()
+        async with self._leader_calls.until_replaced(leader):
+            return await _await_rpc(self._consensus_stub(leader).GetConfiguration(request, timeout=CALL_TIMEOUT_S))
 
     def _consensus_stub(self, leader: PeerId) -> ConsensusServiceAsyncStub:
         channel = self.channel(leader)

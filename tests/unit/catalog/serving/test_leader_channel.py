@@ -1,5 +1,7 @@
 """Requests that only the leader can answer, when it does not."""
 
+import asyncio
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -15,6 +17,7 @@ from ..fake_consensus_servicer import IDENTITY
 
 def channel_to(leadership: Leadership, hold_s: float = 60.0) -> tuple[LeaderChannel, SimpleNamespace]:
     watch = SimpleNamespace(current=leadership)
+    watch.listen = partial(setattr, watch, "notify")
     return LeaderChannel(IDENTITY, watch, lambda address, datacenter: InProcessChannel(Handlers()), hold_s), watch
 
 
@@ -30,6 +33,33 @@ async def test_what_a_paused_leader_does_not_answer_goes_to_the_next_one() -> No
         raise Timeout("no answer")
 
     assert await leader.run_on_leader(here, there, 60.0) == "answered by the new leader"
+
+
+@pytest.mark.parametrize("reported", [Leadership(term=2), Leadership(term=2, leader="s1", leader_address="s1:8300")])
+async def test_an_attempt_continues_until_another_server_leads(reported: Leadership) -> None:
+    leader, watch = channel_to(Leadership(term=1, leader="s1", leader_address="s1:8300"))
+
+    async def there(channel: object) -> str:
+        watch.current = reported
+        watch.notify()
+        for _ in range(3):  # enough iterations for a cancellation to arrive
+            await asyncio.sleep(0)
+        return "answered by the same leader"
+
+    assert await leader.run_on_leader(here, there, 0.0) == "answered by the same leader"
+
+
+async def test_calls_that_move_to_a_new_leader_together_share_one_channel() -> None:
+    class SlowToClose(InProcessChannel):
+        async def close(self, grace: float | None = None) -> None:
+            await asyncio.sleep(0)
+
+    watch = SimpleNamespace(current=Leadership(leader="s1", leader_address="s1:8300"), listen=lambda listener: None)
+    leader = LeaderChannel(IDENTITY, watch, lambda address, datacenter: SlowToClose(Handlers()), 60.0)
+    former = await leader.get()
+    watch.current = Leadership(leader="s2", leader_address="s2:8300")
+    first, second = await asyncio.gather(leader.get(), leader.get())
+    assert first is second is not former
 
 
 @pytest.mark.parametrize(

@@ -53,6 +53,8 @@ class Mute(raft_pb2_grpc.RaftServiceServicer, consensus_pb2_grpc.ConsensusServic
         self.calls += 1
         await asyncio.Event().wait()
 
+    GetConfiguration = GetStatus
+
 
 @contextlib.asynccontextmanager
 async def world(directory: Path, at_old_address: str) -> AsyncGenerator[tuple[Peers, Mute, Mute]]:
@@ -113,3 +115,13 @@ async def test_proposals_and_calls_that_wait_at_the_old_address_end_with_the_mov
         await until(lambda: peers.keep_open(PEER))
         await peers.forward(PEER, [b"y"], 0, 1, 0.1)
         await until(lambda: new.messages)
+
+
+async def test_a_read_of_the_configuration_ends_when_another_server_leads(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("rostra.consensus.peers.peers.CALL_TIMEOUT_S", 10.0)
+    async with world(tmp_path, PEER.node_id) as (peers, old, _):
+        call = asyncio.create_task(peers.get_leader_configuration(PEER))
+        await until(lambda: old.calls)
+        peers.leader_changed(OWN)
+        with pytest.raises(Unavailable, match="another server has become leader"):
+            await call
