@@ -333,12 +333,15 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                 if process.state == ProcessState.STOPPED.value:
                     final_state = (ProcessState.STOPPED, "it was stopped")
                     return
+                awaited_local = self._awaits_local
                 self._roster.report(process)
                 self._publish()
                 if process_id:
                     stream.reports_since_list += 1
                     if stream.reports_since_list >= RESEND_LIST_AFTER_REPORTS:
                         stream.send(ReportResponse(processes=self._roster.processes))
+                    if awaited_local and not self._awaits_local:
+                        await self._announce()  # immediately, because the node's services may be out of DNS until then
                 else:
                     process_id = process.id
                     self._add_stream(process_id, stream)

@@ -105,6 +105,22 @@ async def test_outdated_results_do_not_count_until_the_checker_has_synced_or_for
         assert tags.tags == {}
 
 
+@in_virtual_time
+async def test_the_report_of_the_first_sync_is_announced_without_waiting_for_a_tick(directory):
+    await first_run(directory, "local")
+    async with gossip(directory) as (world, relay, tags):
+        await asyncio.sleep(25)
+        (checker := own("local")).waits_for = "its first sync"
+        await world.node(checker)
+        await asyncio.sleep(2)
+        checker.waits_for = ""
+        while any(each.name == "local" and each.state != "running" for each in relay.processes()):
+            assert tags.tags == OUTDATED
+            await asyncio.sleep(0.1)
+        await asyncio.sleep(0.1)
+        assert tags.tags == {}
+
+
 @pytest.mark.parametrize("syncs", [True, False])
 @in_virtual_time
 async def test_a_critical_node_stays_critical_until_its_checker_has_synced_or_for_a_minute(directory, syncs):
