@@ -6,8 +6,11 @@ from typing import Any
 
 import pytest
 
+from rostra.common.model.access import SetSecrets
+from rostra.common.model.admission import ClusterSecrets
 from rostra.common.role_clients.catalog import CatalogClient
 from rostra.common.role_clients.maintenance import MaintenanceClient
+from rostra.common.role_clients.secrets import SecretsClient
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.errors import Unavailable
@@ -94,6 +97,12 @@ async def test_a_renewal_moves_to_the_new_leader(follower: Follower, method: str
 async def test_a_call_that_its_client_retries_fails(follower: Follower, method: str, call: Callable[[Any], Awaitable[Any]]) -> None:
     with pytest.raises(Unavailable, match="another server has become leader"):
         await follower.call_across_an_election(method, call(follower.channel))
+
+
+async def test_a_read_of_the_secrets_fails(follower: Follower) -> None:
+    follower.consensus.do(SetSecrets(ClusterSecrets("a", "k", (b"g",), "consul.")))
+    with pytest.raises(Unavailable, match="another server has become leader"):
+        await follower.call_across_an_election("GetSecrets", SecretsClient(follower.channel).status())
 
 
 async def test_the_heartbeat_of_a_replica_is_reported_as_missed(follower: Follower) -> None:
