@@ -20,7 +20,8 @@ from .conftest import AS_AGENTS
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]
 
-LOCK_DELAY_S = 15
+LONGEST_DELAY_NS = 60 * 10**9
+HANDOVER_S = 40
 
 
 class Candidate:
@@ -41,16 +42,16 @@ class Candidate:
 
 
 @contextmanager
-def candidates(key, leader_node, rival_node):
+def candidates(key, leader_node, rival_node, **fields):
     with ExitStack() as stack:
 
         def start(node):
             stub = SessionServiceStub(stack.enter_context(grpc.insecure_channel(node.grpc_address)))
-            candidate = Candidate(stack.enter_context(open_stream(stub.Elect, ElectRequest(key=key.encode()))))
+            candidate = Candidate(stack.enter_context(open_stream(stub.Elect, ElectRequest(key=key.encode(), **fields))))
             return eventually(lambda: candidate.session and candidate, SOON_S, "the first response")
 
         leader = start(leader_node)
-        eventually(lambda: leader.history == [True], SOON_S, "the first candidate leads")
+        eventually(lambda: leader.history == [True], HANDOVER_S, "the first candidate leads")
         yield leader, start(rival_node)
 
 
@@ -84,9 +85,13 @@ def test_a_leader_at_a_client_outlasts_a_fault_of_each_server(fleet, fault):
         assert client.api.get(f"/v1/session/info/{leader.session}").json()[0]["Node"] == "c1"
 
 
-@pytest.mark.parametrize("where", ["client", "server"])
-def test_the_stop_of_the_leaders_own_agent_hands_over_without_a_lock_delay(fleet, where):
-    assert_quick_handover(fleet, fleet.nodes["c1"] if where == "client" else fleet.followers()[0], stop)
+@AS_AGENTS
+def test_the_stop_of_the_leaders_own_client_hands_over_without_a_lock_delay(fleet):
+    assert_quick_handover(fleet, fleet.nodes["c1"], stop)
+
+
+def test_so_does_the_stop_of_its_server(fleet):
+    assert_quick_handover(fleet, fleet.followers()[0], stop)
 
 
 @pytest.mark.parametrize("form", FORMS)
@@ -99,12 +104,12 @@ def test_so_does_a_leave(tmp_path, form):
 
 
 def assert_quick_handover(fleet, own, end):
-    with candidates(own.node, own, fleet.leader()) as (leader, rival):
-        started = time.monotonic()
+    """A lock delay would outlast the test."""
+    key = f"{own.node}/{end.__name__}"
+    with candidates(key, own, fleet.leader(), session={"lock_delay_ns": LONGEST_DELAY_NS}) as (leader, rival):
         end(own)
-        eventually(lambda: rival.history == [True], SOON_S, "the rival leads")
-        assert time.monotonic() - started < LOCK_DELAY_S
-        assert leader.history == [True, False, grpc.StatusCode.UNAVAILABLE]
+        eventually(lambda: rival.history == [True], HANDOVER_S, "the rival leads")
+        eventually(lambda: leader.history == [True, False, grpc.StatusCode.UNAVAILABLE], SOON_S, "the leader was told")
 
 
 @pytest.mark.parametrize("is_released", ["client", "servers"])
@@ -113,7 +118,7 @@ def test_elections_work_between_this_version_and_the_last(tmp_path, is_released)
     client = fleet.add_client("c1")
     for node in [client] if is_released == "client" else fleet.servers:
         node.program = prepared_version(commit_of(LAST))
-    with fleet.running(), candidates("mixed", client, client) as (leader, rival):
+    with fleet.running(), candidates("mixed", client, client, session={"lock_delay_ns": LONGEST_DELAY_NS}) as (leader, rival):
         client.api.put(f"/v1/session/destroy/{rival.session}").raise_for_status()
         eventually(lambda: rival.history == [grpc.StatusCode.FAILED_PRECONDITION], SOON_S, "the rival's stream ends")
         assert leader.history == [True]
@@ -121,6 +126,5 @@ def test_elections_work_between_this_version_and_the_last(tmp_path, is_released)
             server = fleet.nodes[client.api.get(f"/v1/session/info/{leader.session}").json()[0]["Node"]]
             stop(server)
             eventually(lambda: leader.history == [True, False, grpc.StatusCode.UNAVAILABLE], SOON_S, "the leader steps down")
-            started = time.monotonic()
             with candidates("mixed", client, client):
-                assert time.monotonic() - started < LOCK_DELAY_S
+                pass

@@ -5,6 +5,7 @@ A gateway serves ``Elect`` itself; the method here is for clients of the catalog
 """
 
 import asyncio
+import math
 import uuid
 from collections.abc import AsyncIterator, Awaitable, Iterable
 from contextlib import aclosing, suppress
@@ -46,6 +47,8 @@ from rostra.views.elections.streams import Elections
 
 RENEW_TIMEOUT_S: Final = 2.0
 """How long the leader may take to respond to a renewal that another server forwards."""
+MIN_RENEW_TIMEOUT_S: Final = 0.2
+"""The same for a last attempt, when the hold time is nearly over."""
 NEW_MEMBER_WAIT_S: Final = 2.0
 """How long a new session waits for the leader to register the ``serfHealth`` check of a node that has just joined."""
 MAX_TTL_S: Final = 86_400.0
@@ -77,6 +80,9 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
     @in_any_datacenter(sessions_pb2_grpc.SessionServiceStub)
     async def RenewSession(self, request: sessions_pb2.RenewSessionRequest, context: Any) -> sessions_pb2.RenewSessionResponse:
         equivalent_command, header = DestroySession(request.id), request.header  # renewing needs the same permission as destroying
+        # Go's client gives its session up if a renewal fails after more than half the TTL, by default 7.5 s. So no attempt may run over.
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + min(timeout_s(header) or math.inf, self._leader.hold_s)
         # If a follower's own state permits the renewal, the final check is left to the leader. That saves the follower a round trip for a
         # fresh read.
         leader_authorizes = not self._leader.is_here and self._writes.permits_now(equivalent_command)
@@ -88,7 +94,10 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
                 await self._writes.check(equivalent_command, header)
             return await self._expiry.renew(request.id)
 
-        session, ends_in_s = await self._leader.run_on_leader(renew_locally, partial(self._renew_remotely, request.id), timeout_s(header))
+        def renew_remotely(channel: aio.Channel) -> Awaitable[tuple[Session, float | None]]:
+            return self._renew_remotely(request.id, channel, max(MIN_RENEW_TIMEOUT_S, min(RENEW_TIMEOUT_S, deadline - clock())))
+
+        session, ends_in_s = await self._leader.run_on_leader(renew_locally, renew_remotely, deadline - clock())
         ends_in_ms = 0 if ends_in_s is None else milliseconds(ends_in_s)
         return sessions_pb2.RenewSessionResponse(session=session_to_proto(session), ends_in_ms=ends_in_ms)
 
@@ -186,8 +195,10 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
             limits = f"[{format_go_duration(self._min_ttl_s)}={format_go_duration(MAX_TTL_S)}]"
             raise BadRequest(f"Invalid Session TTL '{round(ttl_s * 1e9)}', must be between {limits}", field="ttl")
 
-    def _renew_remotely(self, session_id: str, channel: aio.Channel) -> Awaitable[tuple[Session, float | None]]:
-        return SessionClient(OneServer(channel, self._leader_batches)).renew(session_id, RENEW_TIMEOUT_S)
+    def _renew_remotely(
+        self, session_id: str, channel: aio.Channel, limit_s: float = RENEW_TIMEOUT_S
+    ) -> Awaitable[tuple[Session, float | None]]:
+        return SessionClient(OneServer(channel, self._leader_batches)).renew(session_id, limit_s)
 
     async def _renew_for_candidate(self, session_id: str) -> Session:
         renew_locally, renew_remotely = partial(self._expiry.renew, session_id), partial(self._renew_remotely, session_id)

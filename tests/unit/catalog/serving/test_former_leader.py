@@ -11,10 +11,13 @@ from rostra.common.model.admission import ClusterSecrets
 from rostra.common.role_clients.catalog import CatalogClient
 from rostra.common.role_clients.maintenance import MaintenanceClient
 from rostra.common.role_clients.secrets import SecretsClient
+from rostra.common.role_clients.sessions import SessionClient
 from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.errors import Unavailable
+from rostra.errors import Timeout, Unavailable
 from rostra.v1 import sessions_pb2
+from tests.support.virtual_time import in_virtual_time
 
 from ..conftest import World, stop
 from ..guarded import SESSION
@@ -26,7 +29,9 @@ RESPONSES = {
 
 
 class Server(InProcessChannel):
-    """Another server. If it hangs, a call to it ends only when it is cancelled, whatever its timeout."""
+    """Another server. If it hangs, a call to it ends only when it is cancelled, or with ``times_out`` after its timeout."""
+
+    times_out = False
 
     def __init__(self, *, hangs: bool) -> None:
         super().__init__(Handlers())
@@ -36,8 +41,11 @@ class Server(InProcessChannel):
     def unary_unary(self, method: str, *_: Any, **__: Any) -> Any:
         name = method.rpartition("/")[2]
 
-        async def call(request: Any, **_: Any) -> Any:
+        async def call(request: Any, *, timeout: float, **_: Any) -> Any:
             self.called.append(name)
+            if self.times_out:
+                await asyncio.sleep(timeout)
+                raise Timeout("the server did not answer in time")
             if self._hangs:
                 await asyncio.Event().wait()
             return RESPONSES[name]
@@ -108,3 +116,16 @@ async def test_a_read_of_the_secrets_fails(follower: Follower) -> None:
 async def test_the_heartbeat_of_a_replica_is_reported_as_missed(follower: Follower) -> None:
     recording = follower.role.stream_servicer.heartbeats.record("r1", is_disconnected=False)
     assert await follower.call_across_an_election("TrackReplicas", recording) is False
+
+
+@in_virtual_time
+async def test_a_renewal_at_a_hung_leader_fails_within_the_hold_time() -> None:
+    world, clock = Follower(), asyncio.get_running_loop().time
+    world.former.times_out = True
+    world.start(InProcessChannel(world.handlers))
+    await world.until(lambda: world.role.ready)
+    started = clock()
+    with pytest.raises(Timeout):
+        await SessionClient(world.channel).renew(SESSION)
+    assert clock() - started == pytest.approx(HOLD_S, abs=0.25)
+    await stop(world.task)
