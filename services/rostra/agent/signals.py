@@ -12,6 +12,7 @@ import signal
 lazy import asyncio
 lazy import logging
 
+from rostra.errors import Unavailable
 lazy from rostra.agent.compose.composition import Composition
 lazy from rostra.agent.context import ProcessContext
 lazy from rostra.agent.parent import WORKER_VARIABLE
@@ -88,7 +89,11 @@ class SignalHandlers:
             return number == signal.SIGINT and self._is_agent and not join.skip_leave_on_interrupt
         if (should_leave := self._is_agent and join.leave_on_terminate) or not kubernetes.stateful_set:
             return should_leave
-        await load("the Kubernetes client", "rostra.common.kubernetes.stateful_set")
+        try:
+            await load("the Kubernetes client", "rostra.common.kubernetes.stateful_set")
+        except Unavailable as error:
+            logging.getLogger("rostra.agent").warning("this server remains a voter", extra={"reason": error})
+            return False
         # Each process of the pod checks this, so that all services run until the server has left Raft.
         return await is_scaled_away(kubernetes.kubeconfig, kubernetes.stateful_set, self._process.identity.name)
 
