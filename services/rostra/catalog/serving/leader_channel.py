@@ -20,7 +20,7 @@ class LeaderChannel:
     """Opens a channel to the current leader, and keeps it until the leader changes."""
 
     def __init__(self, identity: Identity, leadership: LeadershipWatch, connect: ConnectToServer, hold_s: float) -> None:
-        self.hold_s = hold_s
+        self._hold_s = hold_s
         self._datacenter = identity.datacenter
         self._leadership = leadership
         self._connect = connect
@@ -59,7 +59,7 @@ class LeaderChannel:
         During an election, or if the leader does not respond in time, retries for ``timeout_s``, whose default and maximum is ``hold_s``.
         An attempt ends early when another server becomes leader. The request must be idempotent.
         """
-        until = asyncio.get_running_loop().time() + (self.hold_s if timeout_s is None else min(timeout_s, self.hold_s))
+        until = asyncio.get_running_loop().time() + (self._hold_s if timeout_s is None else min(timeout_s, self._hold_s))
         while True:
             try:
                 if self.is_here:

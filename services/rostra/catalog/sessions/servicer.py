@@ -5,7 +5,6 @@ A gateway serves ``Elect`` itself; the method here is for clients of the catalog
 """
 
 import asyncio
-import math
 import uuid
 from collections.abc import AsyncIterator, Awaitable, Iterable
 from contextlib import aclosing, suppress
@@ -39,6 +38,7 @@ from rostra.common.role_clients.calls import OneServer
 from rostra.common.role_clients.sessions import MAX_RENEWED, SessionClient
 from rostra.common.role_clients.streams import milliseconds
 from rostra.common.rpc.batches.calling import Batches
+from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.pages import RAISED_BYTES, NamedPage
 from rostra.common.text.durations import format_go_duration, parse_duration
 from rostra.errors import BadRequest
@@ -82,7 +82,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
         equivalent_command, header = DestroySession(request.id), request.header  # renewing needs the same permission as destroying
         # Go's client gives its session up if a renewal fails after more than half the TTL, by default 7.5 s. So no attempt may run over.
         clock = asyncio.get_running_loop().time
-        deadline = clock() + min(timeout_s(header) or math.inf, self._leader.hold_s)
+        deadline = clock() + min(timeout_s(header) or HOLD_S, HOLD_S)
         # If a follower's own state permits the renewal, the final check is left to the leader. That saves the follower a round trip for a
         # fresh read.
         leader_authorizes = not self._leader.is_here and self._writes.permits_now(equivalent_command)

@@ -23,6 +23,8 @@ from rostra.views.elections.access import ElectionAccess
 RETRY_DELAY_S: Final = 0.25
 """Pause after a lock was refused although nobody holds it, or after a request failed."""
 RENEWALS_PER_LEASE: Final = 3
+HANDOVER_GRACE_S: Final = 1.0
+"""How long a leader that did not withdraw by itself has to stop its work, before its lock is released."""
 MIN_FAILURE_DETECTION_S: Final = 4.0
 """The shortest time in which gossip, with its default timing, declares a partitioned node failed."""
 
@@ -54,6 +56,8 @@ class Candidate:
         self._leaving = False
         self._may_act_as_leader = False
         """Whether the client was notified that it leads, and has not been notified since of its withdrawal."""
+        self._needs_grace = False
+        """Whether the client was the leader until an error, rather than its own request, ended the candidacy."""
         self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         """Done when the session has been destroyed, or the attempt has failed."""
 
@@ -65,6 +69,7 @@ class Candidate:
     def leave(self, error: RostraError | None = None) -> None:
         """Makes ``run`` yield a status without leadership and then exit. It raises ``error`` if one is given."""
         self._leaving, self._exit_error = True, error
+        self._needs_grace |= error is not None and self._may_act_as_leader and self._is_holder
         self._wake.set()
 
     async def run(self) -> AsyncGenerator[CandidateStatus]:
@@ -100,6 +105,8 @@ class Candidate:
         try:
             if self._locking is not None:
                 await self._locking
+            if self._needs_grace:
+                await asyncio.sleep(HANDOVER_GRACE_S)
             if self._releases_if_broken or not self._may_act_as_leader:
                 with contextlib.suppress(Conflict, PermissionDenied):  # it did not lead, or may no longer write the key
                     await self._access.write(KeyOperation(KeyVerb.UNLOCK, self._key, session=self._session.id))
@@ -109,6 +116,10 @@ class Candidate:
         finally:
             if not self.ended.done():
                 self.ended.set_result(None)
+
+    @property
+    def _is_holder(self) -> bool:
+        return (record := self._access.record) is not None and record.session == self._session.id
 
     @property
     def _is_lease_valid(self) -> bool:

@@ -16,16 +16,18 @@ from rostra.common.text.durations import parse_duration
 from rostra.errors import BadRequest, NotReady, RostraError
 from rostra.v1.sessions_pb2 import ElectRequest, ElectResponse
 from rostra.views.elections.access import ElectionAccess
-from rostra.views.elections.candidate import Candidate
+from rostra.views.elections.candidate import HANDOVER_GRACE_S, Candidate
 
 DEFAULT_TTL: Final = "15s"
-STOP_TIMEOUT_S: Final = 1.0
+STOP_TIMEOUT_S: Final = HANDOVER_GRACE_S + 0.8
 """How long a stopping process waits until the locks are released."""
 STOPPING: Final = "this process is shutting down"
 
 
 class Elections:
     """The candidates of one process. It implements ``Listener``, so that it stops while the ports are still open."""
+
+    name = "elections"
 
     def __init__(self) -> None:
         self._candidates: set[Candidate] = set()

@@ -79,7 +79,7 @@ async def test_a_service_that_only_other_servers_have_answered_reports_that_it_w
 
 
 async def test_client_facing_parts_are_marked_to_stop_first():
-    assert {part.name for part in compose(process_of()).client_facing} == {"dns", "gateway", "watches", "gRPC port"}
+    assert {part.name for part in compose(process_of()).client_facing} == {"dns", "gateway", "watches", "gRPC port", "elections"}
 
 
 @pytest.mark.parametrize(

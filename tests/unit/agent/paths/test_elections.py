@@ -7,6 +7,7 @@ import grpc
 import pytest
 from grpc import aio
 
+from rostra.catalog.serving.key_reads import get_keys
 from rostra.common.model.access import AccessKind, Link, Policy, RemoveAccess, SetAccess, Token
 from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, Registration
 from rostra.common.model.identity import Identity
@@ -77,6 +78,10 @@ class Client:
     async def grant(self, *rules, create=False):
         self.site.log.do(SetAccess(Policy(POLICY, "elect", rules="\n".join(rules)), create=create))
         await asyncio.sleep(1)
+
+    @property
+    def holder(self):
+        return next(iter(get_keys(self.site.catalog.driver.state, [b"leader"]))).record.session
 
     def sessions(self):
         return [each for each in self.store.sessions.values() if each.node == "client"]
@@ -164,6 +169,7 @@ async def test_a_token_needs_both_permissions_from_the_start_to_the_end(tmp_path
         leader = await client.elect(session={"ttl": "1h"})
         await client.grant(*rules)
         assert (leader.reported[-1][0].leads, leader.ended) == (False, grpc.StatusCode.PERMISSION_DENIED)
+        await asyncio.sleep(1)
         before = client.sessions()
         assert ((await client.elect()).ended, client.sessions()) == (grpc.StatusCode.PERMISSION_DENIED, before)
 
@@ -192,10 +198,13 @@ async def test_an_invalid_request_leaves_no_session(tmp_path, fields, code):
 
 
 @in_virtual_time
-async def test_a_stopping_agent_releases_the_lock_and_refuses_new_streams(tmp_path):
+async def test_a_stopping_agent_releases_the_lock_after_a_second_and_refuses_new_streams(tmp_path):
     async with client_at(tmp_path) as client:
         stream = await client.elect()
-        await client.elections.stop()
+        stopping = asyncio.create_task(client.elections.stop())
+        await asyncio.sleep(0.9)
+        assert (stream.leads, client.holder) == (False, stream.reported[-1][0].session)
+        await stopping
         assert (client.sessions(), client.store.keys.locks.delay_end(b"leader")) == ([], 0)
         assert (await client.elect()).ended is grpc.StatusCode.UNAVAILABLE
         assert (stream.reported[-1][0].leads, stream.ended) == (False, grpc.StatusCode.UNAVAILABLE)
