@@ -53,7 +53,8 @@ jobs:
         stage: >-
           ${{ fromJSON(github.event_name == 'schedule'
           && '["static", "site", "quick", "unit", "samples", "released", "faults", "security", "operations", "sequences", "process",
-          "interop", "sdks", "browser", "containers", "matrix", "chart", "workloads", "package", "slow_clock", "released_all", "seeds"]'
+          "interop", "sdks", "locks", "browser", "containers", "matrix", "chart", "workloads", "package", "slow_clock", "released_all",
+          "seeds"]'
           || '["static", "site", "quick", "unit", "samples", "released"]') }}
     steps:
       - uses: actions/checkout@v7

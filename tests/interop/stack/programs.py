@@ -12,7 +12,7 @@ import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Final, Self
+from typing import Any, Final, NamedTuple, Self
 
 import httpx
 import yaml
@@ -54,13 +54,22 @@ def from_guide(words: str) -> str:
     return str(found)
 
 
+class Apart(NamedTuple):
+    """Where a program runs if its test is not ``@isolated``."""
+
+    directory: Path
+    """Every user must be able to enter it."""
+    namespace: str
+    """A network namespace without a route to other machines."""
+
+
 class Daemon:
     """A program with a directory of its own and an HTTP API at ``address``."""
 
-    def __init__(self, program: str, name: str, address: str) -> None:
-        self._program = program
+    def __init__(self, program: str, name: str, address: str, apart: Apart | None = None) -> None:
+        self._command = [*(("ip", "netns", "exec", apart.namespace) if apart else ()), *as_user(USER), str(BINARIES / program)]
         self.name = name
-        self.directory = own_directory() / name
+        self.directory = (apart.directory if apart else own_directory()) / name
         self.directory.mkdir()
         os.chown(self.directory, pwd.getpwnam(USER).pw_uid, -1)
         self.log = self.directory / "log"
@@ -91,14 +100,14 @@ class Daemon:
 
     def command(self, *arguments: str, variables: Mapping[str, str] | None = None) -> str:
         """Runs a command of the program, which must succeed, and returns its output."""
-        words = [*as_user(USER), BINARIES / self._program, *arguments]
+        words = [*self._command, *arguments]
         done = subprocess.run(words, capture_output=True, text=True, timeout=stretched(LIMIT_S), check=False, **self._confined(variables))
         assert done.returncode == 0, done.stdout + done.stderr
         return str(done.stdout)
 
     def _launch(self, *arguments: str, variables: Mapping[str, str] | None = None) -> None:
         assert self._process is None, f"{self.name} runs"
-        words = [*as_user(USER), BINARIES / self._program, *arguments]
+        words = [*self._command, *arguments]
         with self.log.open("ab") as log:
             self._process = subprocess.Popen(words, stdout=log, stderr=log, **self._confined(variables))
 
@@ -170,20 +179,20 @@ class Nomad(Daemon):
 class Vault(Daemon):
     """A server that stores its data through the agent, and registers itself there. ``root`` and ``key`` are known after ``initialize``."""
 
-    def __init__(self, token: str = "", *, host: str = "127.0.0.2", name: str = "vault") -> None:
-        super().__init__("vault", name, f"{host}:8200")
+    def __init__(self, token: str = "", *, host: str = "127.0.0.2", name: str = "vault", apart: Apart | None = None) -> None:
+        super().__init__("vault", name, f"{host}:8200", apart)
         self.host = host
         self._token = token
         self.key = self.root = ""
 
-    def start(self, agent: str = AGENT, *, session_ttl_s: int = 10) -> None:
+    def start(self, agent: str = AGENT, *, prefix: str = "vault", session_ttl_s: int = 10, lock_wait_s: int = 3) -> None:
         """Returns when it answers. It is sealed then."""
         storage, registration = recipe("vault", agent, self._token).settings.splitlines()
         config = f"""
             disable_mlock = true
             api_addr      = "http://{self.host}:8200"
             listener "tcp" {{ address = "{self.host}:8200", tls_disable = true }}
-            {storage.removesuffix("}")}, session_ttl = "{session_ttl_s}s", lock_wait_time = "3s" }}
+            {storage.removesuffix("}")}, path = "{prefix}/", session_ttl = "{session_ttl_s}s", lock_wait_time = "{lock_wait_s}s" }}
             {registration}
         """
         self._launch("server", "-config", self._write("vault.hcl", config))

@@ -153,6 +153,14 @@ class Lan:
         self.silence(one, other)
         self.silence(other, one)
 
+    @contextlib.contextmanager
+    def unplugged(self, name: str) -> Generator[None]:
+        """Partitions one host from all others. Unlike ``partition``, it takes one command, so it stays short on a busy machine."""
+        link = self._outside(self.hosts[name], 0)
+        _ip("link", "set", link, "nomaster")
+        yield
+        _ip("link", "set", link, "master", self._bridges[0])
+
     def delay(self, sender: str) -> None:
         """What it sends arrives late, and not in order where netem does it."""
         self._shape(sender, DELAYED if self._has_netem else NARROW)
