@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+import lock_holders_page
 import lost_leader_page
 import msgspec
 import plots
@@ -82,6 +83,7 @@ def files(report: Report, root: Path) -> dict[str, str]:
         f"{DIRECTORY}README.md": results(report),
         lost_leader_page.PAGE: _patroni(patroni),
         spring_page.PAGE: spring(spring_page.read(root)),
+        lock_holders_page.PAGE: lock_holders(lock_holders_page.read(root)),
     }
     for name, text in texts.items():
         before = (root / name).read_text()
@@ -104,6 +106,12 @@ def spring(found: spring_page.Results) -> str:
     """Returns a table for each measure of ``spring_failures.py``, followed by the environment."""
     heads = ("Spring Cloud Consul, system, layout", *spring_page.SCENES)
     tables = [f"### {measure}\n\n{_table(heads, spring_page.lines(found, measure))}" for measure in spring_page.MEASURES]
+    return "\n".join([*tables, "### Environment\n", _table(("Subject", "Value"), list(found.about.items()))])
+
+
+def lock_holders(found: lock_holders_page.Results) -> str:
+    """Returns the tables of ``lock_holders.py``, followed by the environment."""
+    tables = [f"### {title}\n\n{_table(heads, rows)}" for title, (heads, *rows) in lock_holders_page.tables(found).items()]
     return "\n".join([*tables, "### Environment\n", _table(("Subject", "Value"), list(found.about.items()))])
 
 

@@ -17,6 +17,8 @@ import msgspec
 import pytest
 
 from rostra.consensus.core.timing import MAX_DELAY_S
+from tests.interop.locks.contest import Contest, Term
+from tests.interop.locks.scenes import Fault, Kind, Place, Scene
 
 ROOT = Path(__file__).parents[2]
 
@@ -205,6 +207,17 @@ def test_demotions_are_counted_by_fault_and_contender(benchmarks):
     trials = [page.Trial(contender, fault, is_demoted=False, outage_s=0) for contender in page.CONTENDERS for fault in page.FAULTS]
     results = page.Results({}, [*trials, page.Trial(page.OURS, page.FROZEN, is_demoted=True, outage_s=7)])
     assert page.lines(results)[:2] == [["killed", "0 of 1", "0 of 1", "0 of 1"], ["frozen", "1 of 2 (7 s)", "0 of 1", "0 of 1"]]
+
+
+def test_two_holders_are_bold_and_a_missing_scene_is_not_shown_as_safe(benchmarks):
+    page = benchmarks.pages.lock_holders_page
+    late = Contest(Place.CLIENT, Kind.GO_LOCK, [Term(-5)], [Term(21.2)])
+    in_time = Contest(Place.CLIENT, Kind.GO_LOCK_RETRIES, [Term(-5, 13.8)], [Term(21.2)])
+    results = page.Results({}, [page.Trial(page.OURS, Scene(Fault.PARTITIONED, Place.CLIENT), [late, in_time])])
+    failures, harmless = page.tables(results).values()
+    assert failures[1][:4] == ["Client partitioned", "rostra", "**never / 21**", "14 / 21"]
+    assert failures[2] == ["", "Consul", "not measured"]
+    assert {row[2] for row in harmless[1:]} == {"not measured"}
 
 
 @pytest.mark.parametrize(
