@@ -11,10 +11,14 @@ import grpc
 from grpc import aio
 
 from rostra.common.rpc.hold_time import HOLD_S
+from rostra.common.rpc.long_calls import forwarded_wait_s
 from rostra.common.rpc.status import DETAIL_KEY, rpc_from_error, was_not_started
 from rostra.errors import UnknownOutcome
 
 RETRY_S: Final = 0.05
+BLOCKING_RETRIES_PER_S: Final = 2000
+"""The most retries of blocking reads in a second. Thousands fail together when a role stops. If all were retried every ``RETRY_S``, they
+would saturate this process, and then delay every other call in the queue of the role that takes them."""
 READS: Final = ("Get", "List", "WaitFor", "Explain", "Find")
 """The name prefixes of the methods that change nothing."""
 
@@ -41,15 +45,21 @@ class HeldChannel:
         self._role = role
         self._hold_s = hold_s
         self._unavailable_since = self._last_failure_at = -math.inf
+        self._next_blocking_retry_at = -math.inf
 
     def unary_unary(self, path: str, **options: Any) -> Any:
         choose = self._chooser(lambda channel: channel.unary_unary(path, **options), is_forwarded=not options)
-        is_read = path.rpartition("/")[2].startswith(READS)
+        name = path.rpartition("/")[2]
+        is_read = name.startswith(READS)
+
+        def blocks(request: Any) -> bool:
+            return name.startswith("WaitFor") or (isinstance(request, bytes) and forwarded_wait_s(path, request) > 0)
 
         async def call(request: Any, *, timeout: float = HOLD_S, **options: Any) -> Any:
             """Makes the call. A caller with a short timeout wants a quick response, so the call is held no longer than that."""
             attempt = partial(await choose(), request, timeout=timeout, **options)
-            return await self._hold(attempt, is_read=is_read, at_most_s=timeout if timeout < HOLD_S else math.inf)
+            at_most_s = timeout if timeout < HOLD_S else math.inf
+            return await self._hold(attempt, is_read=is_read, at_most_s=at_most_s, blocks=partial(blocks, request))
 
         return call
 
@@ -78,7 +88,10 @@ class HeldChannel:
 
         return choose
 
-    async def _hold[T](self, attempt: Callable[[], Awaitable[T]], *, is_read: bool, at_most_s: float = math.inf) -> T:
+    async def _hold[T](
+        self, attempt: Callable[[], Awaitable[T]], *, is_read: bool, at_most_s: float = math.inf, blocks: Callable[[], bool] = bool
+    ) -> T:
+        """Repeats ``attempt`` while the role is unavailable. ``blocks`` returns whether the call is a blocking read."""
         clock = asyncio.get_running_loop().time
         deadline = clock() + at_most_s
         while True:
@@ -93,10 +106,16 @@ class HeldChannel:
                         raise self._unknown_outcome() from None
                 if not self._may_wait(clock()) or clock() >= deadline:
                     raise
+                retry_at = clock() + RETRY_S
+                if blocks():
+                    if self._next_blocking_retry_at >= self._unavailable_since + self._hold_s:  # its turn would come too late
+                        raise
+                    retry_at = max(retry_at, self._next_blocking_retry_at)
+                    self._next_blocking_retry_at = retry_at + 1 / BLOCKING_RETRIES_PER_S
             else:
                 self._last_failure_at = -math.inf
                 return response
-            await asyncio.sleep(RETRY_S)
+            await asyncio.sleep(retry_at - clock())
 
     def _may_wait(self, now: float) -> bool:
         """Records that the role is unavailable, and returns whether the call may keep waiting.
