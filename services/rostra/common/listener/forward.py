@@ -37,6 +37,18 @@ from rostra.v1 import (
 )
 
 HEALTH_TIMEOUT_S: Final = 1.0
+SLOW_METHODS: Final = frozenset(
+    f"/rostra.v1.{service}/{method}"
+    for service, methods in {
+        "AgentService": ("WaitForLocalService", "Join", "Leave", "Reload", "SetToken"),
+        "LinkService": ("AddLink",),
+        "MaintenanceService": ("OrderMaintenance",),
+        "SecretsService": ("ChangeGossipKey",),
+    }.items()
+    for method in methods
+)
+"""The unary methods that can take longer than a write, and end on their own. They get up to ``SLOW_S`` more."""
+SLOW_S: Final = 3600.0
 CONTRACTS: Final = (
     acl_pb2, acl_replication_pb2, agent_pb2, catalog_pb2, catalog_stream_pb2, console_pb2, event_pb2, gossip_pb2, keys_pb2, queries_pb2,
     maintenance_pb2, registration_pb2, secrets_pb2, sessions_pb2, snapshot_pb2, agentless_pb2, link_pb2,
@@ -80,6 +92,7 @@ def _forwarder(
     # grpc.aio inspects whether a handler is a coroutine function, so each handler must be defined by ``async def``, not by a lambda.
     if not server_streaming:
         call: Any = channel.unary_unary(path)
+        limit_s += SLOW_S if path in SLOW_METHODS else 0.0
 
         async def unary(request: bytes, context: Any) -> bytes:
             return await _unary(path, call, request, context, limit_s)

@@ -1,6 +1,8 @@
-"""What a catalog learns about the caller of a forwarded stream."""
+"""What a catalog learns about the caller of a forwarded stream, and how long a forwarded call may take."""
 
+import asyncio
 from contextlib import AsyncExitStack
+from types import SimpleNamespace
 
 import pytest
 
@@ -12,6 +14,7 @@ from rostra.common.rpc.caller import CLIENT_KEY, client_addresses
 from rostra.common.rpc.channels import connect
 from rostra.common.rpc.handlers import Handlers
 from rostra.v1 import catalog_stream_pb2, catalog_stream_pb2_grpc
+from tests.support.virtual_time import in_virtual_time
 
 
 class Recording(catalog_stream_pb2_grpc.CatalogStreamServiceServicer):
@@ -42,3 +45,16 @@ async def test_a_stream_keeps_the_client_that_an_agent_has_named(tmp_path, clien
             assert [message async for message in call]
     assert catalog.is_limited == bool(client)
     assert catalog.address.startswith(client or "unix")
+
+
+@pytest.mark.parametrize(
+    ("path", "takes_s"),
+    [("/rostra.v1.AgentService/WaitForLocalService", 3600), ("/rostra.v1.AgentService/Leave", 60), ("/rostra.v1.LinkService/AddLink", 60)],
+)
+@in_virtual_time
+async def test_a_slow_method_gets_as_much_time_as_in_one_process(path, takes_s):
+    async def respond(request, *, timeout):
+        return await asyncio.wait_for(asyncio.sleep(takes_s, b"response"), timeout)
+
+    handler = forward(["AgentService", "LinkService"], SimpleNamespace(unary_unary=lambda path: respond, unary_stream=str)).methods[path]
+    assert await handler.unary_unary(b"", SimpleNamespace(is_in_process=True, time_remaining=lambda: None)) == b"response"
