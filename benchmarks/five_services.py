@@ -21,10 +21,10 @@ import mixed_traffic
 import rows
 import uvloop
 from fleet import CONNECTIONS, turns
-from fleet_cluster import memory_mb
+from fleet_cluster import COMMANDS, memory_mb
 from fleet_load import Http, send_all, store_all
 from http_agents import Program, programs
-from layout_nodes import COMMANDS, Node, running_node
+from layout_nodes import Node, running_node
 from row_names import CONTAINERS, ONE_PROCESS
 from rows import CONSUL, Row
 

@@ -19,8 +19,9 @@ import psutil
 import uvloop
 from fleet_load import Http, Listener, store_all
 from http_agents import Program
+from row_names import CONTAINERS, ONE_PROCESS, PAIRED, REPLICA, SEPARATE
 
-from tests.support.consul import Agent, running_consul
+from tests.support.consul import Agent, agent_command
 from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
@@ -28,17 +29,27 @@ START_S: Final = 180.0
 STAGE_S: Final = 300.0
 PORTS: Final = Ports(http=8500, dns=8600, grpc=8502, server=8300, serf_lan=8301, serf_wan=8302)
 HTTPS: Final = 8501
+COMMANDS: Final = {
+    ONE_PROCESS: ["agent"],
+    PAIRED: ["gossip", "agent -roles=consensus,catalog", "local", "dns", "gateway"],
+    SEPARATE: ["gossip", "consensus", "catalog", "local", "dns", "gateway"],
+    CONTAINERS: ["gossip", "consensus", "catalog", "dns", "gateway"],
+    REPLICA: ["agent"],
+}
+"""The processes of a server in each layout. The last one serves HTTP."""
 
 type Stages = Callable[[], Iterator[tuple[str, Iterator[Http]]]]
 
 
 @dataclass(frozen=True)
 class Fleet:
-    """``agents`` are the servers, and last the client."""
+    """``agents`` are the servers, and last the client. A server of several processes is represented by its gateway."""
 
     program: Program
     directory: Path
     agents: list[Agent]
+    server_processes: list[dict[str, Agent]]
+    """The processes of each server, by their commands in ``COMMANDS``."""
     tls: ssl.SSLContext
     access: bool
     start_agent: Callable[[int], AbstractContextManager[Agent]]
@@ -85,9 +96,10 @@ def process_cpu_s(pid: int) -> float:
 
 @contextmanager
 def running_fleet(
-    program: Program, directory: Path, network: str, stages: Stages = data.stages, *, access: bool = True
+    program: Program, directory: Path, network: str, stages: Stages = data.stages, *, access: bool = True, layout: str = ONE_PROCESS
 ) -> Generator[Fleet]:
-    """The agents have the addresses ``network.N``. A directory that was filled before is used as it is."""
+    """The agents have the addresses ``network.N``. A directory that was filled before is used as it is. Each process logs to a
+    file in it. ``layout`` applies to the servers."""
     filled = directory / "filled"
     if not filled.exists():
         make_certificates(directory)
@@ -95,11 +107,23 @@ def running_fleet(
     def host(number: int) -> str:
         return f"{network}.{program.hosts + number}"
 
-    def start(number: int, further: Mapping[str, object] | None = None) -> AbstractContextManager[Agent]:
-        file = directory / f"{number}.json"
+    @contextmanager
+    def start(number: int, further: Mapping[str, object] | None = None, words: str = "agent") -> Generator[Agent]:
+        role, *flags = words.split()
+        file, node = directory / f"{number}-{role}.json", f"agent-{number}"
         file.write_text(json.dumps({**agent_settings(directory, number, [host(each) for each in range(3)], access), **(further or {})}))
-        return running_consul(f"-config-file={file}", node=f"agent-{number}", host=host(number), ports=PORTS,
-                              token=data.MANAGEMENT if access else "", ready=None, program=program.command)  # fmt: skip
+        if layout == CONTAINERS and number < 3:
+            flags += container_flags(directory / str(number), role, host(number))
+        command = agent_command(f"-config-file={file}", *flags, node=node, host=host(number), ports=PORTS, program=program.command)
+        command[len(program.command)] = role
+        with (
+            file.with_suffix(".log").open("a") as log,
+            subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log) as process,
+        ):
+            try:
+                yield Agent(node, host(number), PORTS, process, data.MANAGEMENT if access else "")
+            finally:
+                process.kill()
 
     def restart_client(further: Mapping[str, object]) -> None:
         client_stack.close()
@@ -110,12 +134,13 @@ def running_fleet(
         eventually(lambda: is_ready(agents[-1]), START_S, f"the client of {program.name} serves again")
 
     with ExitStack() as stack, ExitStack() as client_stack:
-        agents = [*(stack.enter_context(start(number)) for number in range(3)), client_stack.enter_context(start(3))]
+        servers = [{words: stack.enter_context(start(number, None, words)) for words in COMMANDS[layout]} for number in range(3)]
+        agents = [*(each[COMMANDS[layout][-1]] for each in servers), client_stack.enter_context(start(3))]
         for agent in agents:
             eventually(lambda agent=agent: is_ready(agent), START_S, f"{program.name} at {agent.host} serves")  # type: ignore[misc]
         tls = ssl.create_default_context(cafile=directory / "consul-agent-ca.pem")
         tls.check_hostname = False
-        fleet = Fleet(program, directory, agents, tls, access, start, restart_client)
+        fleet = Fleet(program, directory, agents, servers, tls, access, start, restart_client)
         if not filled.exists():
             for name, requests in stages():
                 if access or name not in data.ACCESS_STAGES:
@@ -126,6 +151,20 @@ def running_fleet(
         queries = data.QUERIES if stages is data.stages else 0
         eventually(lambda: all(len(agent.get("/v1/query?stale")) == queries for agent in agents), START_S, "all have the last data")
         yield fleet
+
+
+def container_flags(directory: Path, role: str, host: str) -> list[str]:
+    """Creates the volume of a role, and returns the flags of compose-five.yaml: TCP, and only the hints in common."""
+    if not (volume := directory / role).exists():
+        volume.mkdir(parents=True)
+        (shared := directory / "hints").mkdir(exist_ok=True)
+        (volume / "hints").symlink_to(shared)
+    return [
+        f"-data-dir={volume}",
+        "-full-gateway",
+        f"-grpc-addr={host}",
+        *(f"-{each}={host}" for each in ("gossip", "consensus", "catalog")),
+    ]
 
 
 def is_ready(agent: Agent) -> bool:
@@ -149,6 +188,7 @@ def agent_settings(directory: Path, number: int, servers: list[str], access: boo
     return {
         **({"server": True, "bootstrap_expect": 3} if number < 3 else {}),
         "data_dir": str(directory / str(number)),
+        "datacenter": "dc1",
         "retry_join": servers,
         "retry_interval": "1s",
         "log_level": "warn",

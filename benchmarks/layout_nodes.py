@@ -6,24 +6,14 @@ from collections.abc import Generator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
 
-from fleet_cluster import PORTS, START_S, memory_mb, processor_s
+from fleet_cluster import COMMANDS, PORTS, START_S, container_flags, memory_mb, processor_s
 from fleet_load import Listener
 from http_agents import NO_CONNECTION_LIMIT, Program
-from row_names import CONTAINERS, ONE_PROCESS, PAIRED, REPLICA, SEPARATE
+from row_names import CONTAINERS, ONE_PROCESS, REPLICA
 
 from tests.support.consul import Agent, is_registered
 from tests.support.waiting import eventually
-
-COMMANDS: Final = {
-    ONE_PROCESS: ["agent"],
-    PAIRED: ["gossip", "agent -roles=consensus,catalog", "local", "dns", "gateway"],
-    SEPARATE: ["gossip", "consensus", "catalog", "local", "dns", "gateway"],
-    CONTAINERS: ["gossip", "consensus", "catalog", "dns", "gateway"],
-    REPLICA: ["agent"],
-}
-"""The processes of the server."""
 
 
 @dataclass(frozen=True)
@@ -49,10 +39,8 @@ def running_node(program: Program, layout: str, directory: Path, network: str) -
 
         def start(name: str, host: str, *words: str) -> Agent:
             flags = [f"-node={name}", f"-bind={host}", f"-client={host}", f"-data-dir={directory / name}", "-log-level=warn"]
-            if layout == CONTAINERS and not is_consul:  # the settings of compose-five.yaml: TCP, and only the hints in common
-                _create_volume(directory / words[0])
-                flags += [f"-data-dir={directory / words[0]}", "-full-gateway", f"-grpc-addr={host}"]
-                flags += [f"-{role}={host}" for role in ("gossip", "consensus", "catalog")]
+            if layout == CONTAINERS and not is_consul:
+                flags += container_flags(directory, words[0], host)
             command = [*program.command, *words, *flags, "-hcl=disable_update_check = true", f"-hcl={NO_CONNECTION_LIMIT}"]
             process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
             stack.callback(process.kill)
@@ -67,9 +55,3 @@ def running_node(program: Program, layout: str, directory: Path, network: str) -
             processes.append(start("edge", edge, "agent", *words))
             eventually(lambda: processes[-1].get("/v1/catalog/nodes"), START_S, f"the second process of {program.name} serves")
         yield Node(processes, Listener(processes[-1].host, PORTS.http, 0, PORTS.dns, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)))
-
-
-def _create_volume(path: Path) -> None:
-    path.mkdir(parents=True)
-    (shared := path.parent / "hints").mkdir(exist_ok=True)
-    (path / "hints").symlink_to(shared)

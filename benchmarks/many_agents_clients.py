@@ -57,8 +57,6 @@ STARTING: Final = 3
 POLL_INTERVAL_S: Final = 0.05
 DESCRIBED: Final = 5
 """Agents that describe their process at each poll. The gossip role of a real one asks for that every second."""
-LATE_S: Final = 0.5
-"""A process whose poll is later than this is starved: its agents may take their own delay for silence of their servers."""
 CHECK: Final = "alive"
 WAIT_S: Final = 300.0
 """That of a blocking query by default."""

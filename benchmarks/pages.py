@@ -10,6 +10,7 @@ import lock_holders_page
 import lost_leader_page
 import msgspec
 import plots
+import scale_page
 import spring_page
 from row_names import (
     CONTAINERS,
@@ -82,6 +83,7 @@ def files(report: Report, root: Path) -> dict[str, str]:
         "README.md": headlines(report),
         f"{DIRECTORY}README.md": results(report),
         lost_leader_page.PAGE: _patroni(patroni),
+        scale_page.PAGE: _scale(scale_page.read(root)),
         spring_page.PAGE: spring(spring_page.read(root)),
         lock_holders_page.PAGE: lock_holders(lock_holders_page.read(root)),
     }
@@ -100,6 +102,26 @@ def _heading(part: str) -> str:
 def _patroni(found: lost_leader_page.Results) -> str:
     trials = _table(("Leader failure", *lost_leader_page.CONTENDERS), lost_leader_page.lines(found))
     return f"{trials}\nMeasured on {found.about['date']} with rostra {found.about['rostra']} and Consul {found.about['Consul']}.\n"
+
+
+def _scale(results: Sequence[scale_page.Result]) -> str:
+    """Returns a table for each load, with a column for each layout."""
+    texts = []
+    for load in dict.fromkeys(each.load for each in results):
+        runs = {each.layout: each for each in results if each.load == load}
+        columns = [runs.get(layout) for layout in scale_page.LAYOUTS]
+        names = dict.fromkeys(row.name for each in runs.values() for row in each.rows)
+        lines = [["result", *(each.verdict if each else MISSING for each in columns)]]
+        lines += [[name, *(_scale_cell(each, name) for each in columns)] for name in names]
+        texts.append(f"### {load}\n\n{_table(('Measurement', *map(_heading, scale_page.LAYOUTS)), lines)}")
+    subjects = ("machine", "Python", "rostra")
+    environment = [[name, "; ".join(dict.fromkeys(each.about[name] for each in results))] for name in subjects]
+    return "\n".join([*texts, "### Environment\n", _table(("Subject", "Value"), environment)])
+
+
+def _scale_cell(result: scale_page.Result | None, name: str) -> str:
+    row = next((row for row in result.rows if row.name == name), None) if result else None
+    return _figure(row.ours, row.unit).strip() if row else MISSING
 
 
 def spring(found: spring_page.Results) -> str:

@@ -41,11 +41,11 @@ import msgspec
 import node_names
 import pages
 import uvloop
-from fleet_cluster import Stages, running_fleet
+from fleet_cluster import COMMANDS, Stages, running_fleet
 from grpc_load import Benchmark
 from http_agents import Program, programs
 from large import Large
-from layout_nodes import COMMANDS, running_node
+from layout_nodes import running_node
 from row_names import ETCD, FAILURE_COUNTS, GRPC, GUARDED, GUARDED_ROWS, LARGE, LAYOUTS, LONGEST_TURN, OPEN, PARTS
 from rows import CONSUL, Row, cost_row
 
