@@ -60,7 +60,11 @@ def forwarded_fields(path: str, data: bytes) -> tuple[RequestHeader, ReadOptions
 def blocking_request_type(path: str) -> Any:
     """Returns the class of a method's requests if they can block, and otherwise None."""
     _, service, method = path.split("/")
-    request_type = message_factory.GetMessageClass(descriptor_pool.Default().FindServiceByName(service).methods_by_name[method].input_type)
+    try:
+        descriptor = descriptor_pool.Default().FindMethodByName(f"{service}.{method}")
+    except KeyError:  # a method without a protobuf definition
+        return None
+    request_type = message_factory.GetMessageClass(descriptor.input_type)
     return request_type if can_block(request_type()) else None
 
 
