@@ -19,6 +19,7 @@ import uvloop
 from many_calls_clients import SERVICES, Applications, Clients, GrpcWatchers, HttpWatchers, Watchers, name, registrations
 from scale_run import PATIENCE_S, Run, Server, until_none
 
+from rostra.common.loop.wake_ups import take_all_wake_ups
 from tests.support.waiting import eventually
 
 LOADS: Final = {"streams": "registration streams", "queries": "blocking queries over HTTP", "reads": "blocking reads over gRPC"}
@@ -47,7 +48,7 @@ def inject_fault(run: Run, clients: Clients, victim: Server, loop: asyncio.Abstr
     else:
         until_none(lambda: clients.unserved(killed_at), "applications have had no heartbeat confirmed", 0.2)
         run.note("after the fault: until every application has had a heartbeat confirmed", "s", [time.monotonic() - killed_at])
-        time.sleep(max(0.0, killed_at + max(OBSERVE_S, 2 * options.grace) - time.monotonic()))
+        time.sleep(max(0.0, killed_at + max(OBSERVE_S, 1.5 * options.grace) - time.monotonic()))
         run.require("applications that were removed from the catalog", "", len(before.items() - create_indexes(run).items()), 0)
     run.note_usage("after the fault", options.seconds)
     run.note("Raft terms since the fault", "", [run.term() - term])
@@ -59,7 +60,7 @@ def measure(run: Run, options: argparse.Namespace) -> None:
     hosts = [server.host for server in (victim, *others)][: options.servers]
     kinds = {"streams": partial(Applications, grace_s=options.grace), "queries": HttpWatchers, "reads": GrpcWatchers}
     clients: Clients = kinds[options.load](run.fleet, hosts, options.calls)  # type: ignore[operator]
-    loop = uvloop.new_event_loop()
+    take_all_wake_ups(loop := uvloop.new_event_loop())
     threading.Thread(target=loop.run_forever, daemon=True).start()
 
     def start() -> None:
@@ -93,7 +94,7 @@ def main() -> int:
     parser.add_argument("-calls", type=int, default=10_000)
     parser.add_argument("-fault", choices=FAULTS, default="leader", help="what is killed; with none, there is no bystander either")
     parser.add_argument("-servers", type=int, choices=(1, 2, 3), default=3, help="how many the clients know, starting with the failing one")
-    parser.add_argument("-grace", type=float, default=30.0, help="of an application, which sends 3.75 heartbeats in this time")
+    parser.add_argument("-grace", type=float, default=60.0, help="of an application, which sends 3.75 heartbeats in this time")
     parser.add_argument("-seconds", type=float, default=10.0, help="of each measurement of the servers' load")
     scale_run.add_options(parser)
     options = parser.parse_args()
