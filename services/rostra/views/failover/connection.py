@@ -7,13 +7,18 @@ server.
 import asyncio
 import math
 from collections.abc import Awaitable
+from contextlib import suppress
+from functools import partial
 from typing import Final
 
+from rostra.common.loop.time_slices import TurnLimit
 from rostra.common.model.identity import Identity
 from rostra.errors import Unavailable
 from rostra.views.failover.core import Reason
 from rostra.views.failover.upstreams import Upstream
 
+MAX_CANCELLED_PER_TURN: Final = 64
+"""The most calls that are cancelled in one iteration of the event loop. A gateway may forward thousands, and each takes 0.1 ms or more."""
 REASON_TEXTS: Final = {
     Reason.ENDED: "the stream from the server ended",
     Reason.CHOICE: "another server is preferred",
@@ -34,6 +39,7 @@ class Connection:
         """The calls in progress: the timeout that cancels each, and the arguments that it passed to ``await_call``."""
         self._reason: Reason | None = None
         """Why the hub left the server; None until then."""
+        self._cancellations = TurnLimit(MAX_CANCELLED_PER_TURN)
 
     async def await_call[T](
         self, response: Awaitable[T], min_reason: Reason, repeatable_until: float = -math.inf, *, survives_rebalance: bool = False
@@ -58,11 +64,19 @@ class Connection:
             del timeout  # it would form a cycle with a cancelled task, which keeps this frame
 
     def close(self, reason: Reason) -> None:
-        """Records why the hub leaves the server, and cancels the calls to which that reason applies."""
+        """Records why the hub leaves the server, and cancels the calls to which that reason applies.
+
+        The newest go first, so that a renewal or a write does not wait behind streams and blocking reads.
+        """
         self._reason, now = reason, asyncio.get_running_loop().time()
-        for timeout, (min_reason, repeatable_until, survives_rebalance) in tuple(self._calls.items()):
+        for timeout, (min_reason, repeatable_until, survives_rebalance) in reversed(tuple(self._calls.items())):
             if survives_rebalance and reason is Reason.CHOICE:
                 continue
             if reason >= min_reason or now < repeatable_until:
                 del self._calls[timeout]
-                timeout.reschedule(now)
+                self._cancellations.run(partial(_expire, timeout, now))
+
+
+def _expire(timeout: asyncio.Timeout, now: float) -> None:
+    with suppress(RuntimeError):  # the call has finished while it waited for its turn
+        timeout.reschedule(now)
