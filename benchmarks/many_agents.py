@@ -178,13 +178,14 @@ def simulate(run: Run, options: argparse.Namespace) -> None:
         simulation = Simulation(run, pipes)
         try:
             measure(run, simulation, options)
-        finally:
-            if run.lateness_s < PATIENCE_S:  # otherwise a process does not answer
-                with suppress(Stuck):
-                    run.lateness_s = max(simulation.ask("lateness_s"))
-                    for text, count in simulation.total("troubles").most_common(20):
-                        print(f"{count} times in the agents: {text}")
-            print(f"the agents used {sum(process_cpu_s(each.pid or 0) for each in multiprocessing.active_children()):.0f} s of CPU time")
+        except Stuck as error:
+            run.failures.append(str(error))
+        if run.lateness_s < PATIENCE_S:  # otherwise a process does not answer
+            with suppress(Stuck):
+                run.lateness_s = max(simulation.ask("lateness_s"))
+                for text, count in simulation.total("troubles").most_common(20):
+                    print(f"{count} times in the agents: {text}")
+        print(f"the agents used {sum(process_cpu_s(each.pid or 0) for each in multiprocessing.active_children()):.0f} s of CPU time")
 
 
 def stages(agents: int) -> Iterator[tuple[str, Iterator[Http]]]:

@@ -106,6 +106,8 @@ def _patroni(found: lost_leader_page.Results) -> str:
 
 def _scale(results: Sequence[scale_page.Result]) -> str:
     """Returns a table for each load, with a column for each layout."""
+    if not results:
+        return f"These benchmarks were {MISSING}.\n"
     texts = []
     for load in dict.fromkeys(each.load for each in results):
         runs = {each.layout: each for each in results if each.load == load}

@@ -150,9 +150,10 @@ class Run:
             pipe.recv()
             try:
                 yield pipe.send
-            finally:
-                pipe.send(None)
-                self._judge(pipe.recv())
+            except Stuck as error:
+                self.failures.append(str(error))
+            pipe.send(None)
+            self._judge(pipe.recv())
         finally:
             process.kill()
 
@@ -230,9 +231,8 @@ def run(load: str, options: argparse.Namespace, stages: Stages, measure: Callabl
             measure(current)
         except Stuck as error:
             current.failures.append(str(error))
-        finally:
-            code = current.finish(load) if sys.exception() is None else 1
-            rows.write(options.json, current.found)
+        code = current.finish(load)
+        rows.write(options.json, current.found)
     if options.publish:
         scale_page.store(report.ROOT, scale_page.Result(load, layout, VERDICTS[code].lower(), about, current.found))
         report.write(pages.read(report.ROOT), report.ROOT)
