@@ -20,6 +20,7 @@ from many_calls_clients import SERVICES, Applications, Clients, GrpcWatchers, Ht
 from scale_run import PATIENCE_S, Run, Server, until_none
 
 from rostra.common.loop.wake_ups import take_all_wake_ups
+from rostra.common.telemetry.garbage import disable_full_collections
 from tests.support.waiting import eventually
 
 LOADS: Final = {"streams": "registration streams", "queries": "blocking queries over HTTP", "reads": "blocking reads over gRPC"}
@@ -67,6 +68,7 @@ def measure(run: Run, options: argparse.Namespace) -> None:
         began, running = time.monotonic(), asyncio.run_coroutine_threadsafe(clients.run(), loop)
         until_none(lambda: running.result() or 1 if running.done() else options.calls - clients.started, "clients have not started", 0.2)
         run.note("time to start all clients", "s", [time.monotonic() - began])
+        disable_full_collections()
         time.sleep(SETTLE_S)
         clients.lateness_s = 0.0
 
@@ -95,7 +97,7 @@ def main() -> int:
     parser.add_argument("-fault", choices=FAULTS, default="leader", help="what is killed; with none, there is no bystander either")
     parser.add_argument("-servers", type=int, choices=(1, 2, 3), default=3, help="how many the clients know, starting with the failing one")
     parser.add_argument("-grace", type=float, default=60.0, help="of an application, which sends 3.75 heartbeats in this time")
-    parser.add_argument("-seconds", type=float, default=10.0, help="of each measurement of the servers' load")
+    parser.add_argument("-seconds", type=float, default=16.0, help="of each measurement of the servers' load; one heartbeat period")
     scale_run.add_options(parser)
     options = parser.parse_args()
     if options.fault == "catalog" and options.layout == "one":
