@@ -461,8 +461,8 @@ class ElectRequest(_message.Message):
     @_builtins.property
     def session(self) -> Global___Session:
         """The session to create; it is destroyed when the stream closes. An empty or zero TTL means 15 s. Without a node, it is bound to the
-        node that receives the call, and to its check "serfHealth". With that check, a lock delay of 0 means 15 s, except after a broken stream.
-        Absent: all these defaults, with a lock delay of 15 s.
+        node that receives the call, and to its check "serfHealth". With that check, a lock delay of 0 means 15 s, except after a broken
+        stream. Absent: all these defaults, with a lock delay of 15 s.
         """
 
     def __init__(

@@ -30,7 +30,7 @@ BLOCK_TIMEOUT_S = 12 * 60.0
 """The timeout of a blocking query. It is well above the maximum wait of 10 minutes plus a sixteenth for jitter."""
 OVERLOAD_PAUSE_S = 0.25
 """The pause before retrying a write that an overloaded cluster has refused."""
-OK, FORBIDDEN, NOT_FOUND = 200, 403, 404
+OK, FORBIDDEN, NOT_FOUND, SERVER_ERROR = 200, 403, 404, 500
 HOW_TO_SIGN_IN = "Set CONSUL_HTTP_TOKEN, or load admin.env or a file created by rostra grant."
 NO_TOKEN_HINT = f"No token was given. {HOW_TO_SIGN_IN}"
 UNCHECKED_SUFFIX = "so the token cannot be checked"

@@ -199,3 +199,8 @@ def test_an_agent_that_is_not_there_is_reported_immediately(rostra: Rostra) -> N
     outcome = rostra("watch", "-type=services", "-http-addr=127.0.0.1:1", "cat")
     assert outcome.code == exits.FAILED
     assert outcome.err.startswith("Error querying Consul agent: ")
+
+
+def test_a_long_outage_does_not_lengthen_the_pause_beyond_five_seconds() -> None:
+    follower = watch.Follower(watch.Watched("nodes"), watch.RETRY_S, watch.RETRY_MAX_S)
+    assert [follower.failed() for _ in range(5)] == [1, 4, 5, 5, 5]

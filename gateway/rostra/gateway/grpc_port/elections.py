@@ -19,12 +19,11 @@ from rostra.common.model.keys import KeyOperation, KeyValue, KeyVerb, rule_name
 from rostra.common.model.proto_keys import session_to_proto
 from rostra.common.model.sessions import Session, on_node
 from rostra.common.model.topics import key_topic
-from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.role_clients.sessions import SessionClient
 from rostra.common.rpc.caller import CLIENT, TOKEN, peer_address
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.long_calls import MAX_WAIT_S
-from rostra.errors import Conflict, PermissionDenied, RostraError
+from rostra.errors import PermissionDenied, RostraError
 from rostra.v1.sessions_pb2 import CreateSessionRequest, ElectRequest, ElectResponse
 from rostra.views.access.callers import TokenPermissions
 from rostra.views.elections.streams import Elections
@@ -65,7 +64,7 @@ class GatewayElections(Elections):
             hub = self._reach(datacenter)
         sessions = SessionClient(self._servers, datacenter)
         create = partial(self._create_session, sessions, first, context, is_local=not datacenter)
-        access = HubElectionAccess(hub, sessions, KeyValueClient(self._servers).of(datacenter), first.key, create)
+        access = HubElectionAccess(hub, sessions, first.key, create)
         async with aclosing(self.serve(access, first, requests)) as responses:
             async for response in responses:
                 yield response
@@ -80,6 +79,8 @@ class GatewayElections(Elections):
                 session = on_node(session, (self._hub.home and self._hub.home.node) or self._identity.name)
             elif not session.owns_node:
                 request = CreateSessionRequest(header=first.header, session=session_to_proto(session))
+                if first.HasField("session"):  # gossip cannot invalidate a session on a virtual node, so it needs no lock delay
+                    request.session.lock_delay_ns = first.session.lock_delay_ns
                 if (created := await self._replica.create_virtual_session(request, context)) is not None:
                     return replace(session, id=created.id)
         session_id, _ = await sessions.create(session, request_id=first.header.request_id)
@@ -89,13 +90,10 @@ class GatewayElections(Elections):
 class HubElectionAccess:
     """Implements ``ElectionAccess`` with the token of the current task."""
 
-    def __init__(
-        self, hub: Hub, sessions: SessionClient, keys: KeyValueClient, key: bytes, create: Callable[[Session], Awaitable[Session]]
-    ) -> None:
+    def __init__(self, hub: Hub, sessions: SessionClient, key: bytes, create: Callable[[Session], Awaitable[Session]]) -> None:
         self.record: KeyValue | None = None
         self._hub = hub
         self._sessions = sessions
-        self._keys = keys
         self._key = key
         self._create = create
         self._token = TOKEN.get()
@@ -105,7 +103,7 @@ class HubElectionAccess:
             await self._refresh()
         except PermissionDenied:
             with suppress(RostraError):  # for the audit log of the servers; a lock without a session is never applied
-                await self._keys.write(KeyOperation(KeyVerb.LOCK, self._key))
+                await self._hub.write(KeyOperation(KeyVerb.LOCK, self._key))
             raise
         return await self._create(session)
 
@@ -118,8 +116,7 @@ class HubElectionAccess:
         await self._sessions.destroy(session_id)
 
     async def write(self, operation: KeyOperation) -> None:
-        if not (outcome := await self._keys.write(operation)).applied:
-            raise Conflict(outcome.reason)
+        await self._hub.write(operation)
         await self._refresh()
 
     async def wait_for_change(self, known: KeyValue | None, session: Session) -> None:

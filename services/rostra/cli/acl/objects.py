@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from rostra.cli.acl import formats
 from rostra.cli.flags import Namespace
-from rostra.cli.http_api import NOT_FOUND, OK, Api, Query, path_of
+from rostra.cli.http_api import FORBIDDEN, NOT_FOUND, OK, Api, Query, Refused, path_of
 from rostra.errors import UNKNOWN_TOKEN, BadRequest, NotFound
 
 ID_LENGTH = 36
@@ -59,13 +59,22 @@ class AccessObjects:
 
     def read(self, key: str, query: Query | None = None) -> Object:
         doing = f'reading {self._kind.name} "{self._redacted(key)}"'
-        response = self._api.request("GET", self._path(key), doing, query=query, accepted=(OK, NOT_FOUND))
+        try:
+            response = self._api.request("GET", self._path(key), doing, query=query, accepted=(OK, NOT_FOUND))
+        except Refused as error:
+            if self._kind is not TOKENS or error.reason != UNKNOWN_TOKEN or not self._is_caller_known(doing):
+                raise
+            raise NotFound(f'Token not found with ID "{self._redacted(key)}" ({UNKNOWN_TOKEN})') from None
         if response.status == NOT_FOUND:
             field = "name" if self._kind.key == "Name" else "ID"
             detail = f" ({UNKNOWN_TOKEN})" if UNKNOWN_TOKEN.encode() in response.body else ""  # scripts match this text
             raise NotFound(f'{self._kind.name.capitalize()} not found with {field} "{self._redacted(key)}"{detail}')
         found: Object = json.loads(response.body)
         return found
+
+    def _is_caller_known(self, doing: str) -> bool:
+        """Whether the request's own token exists. An unknown caller gets the same response as a read of a missing token."""
+        return self._api.request("GET", path_of("acl", "token", "self"), doing, accepted=(OK, FORBIDDEN, NOT_FOUND)).status == OK
 
     def create(self, body: Object) -> Object:
         return self._write(path_of("acl", self._kind.path), f"Failed to create new {self._kind.name}", body)

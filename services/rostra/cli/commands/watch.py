@@ -23,9 +23,9 @@ from rostra.common.watches.follower import INDEX_VARIABLE, NO_TOKEN, Follower, i
 from rostra.common.watches.types import TYPES, Watched
 from rostra.errors import PermissionDenied, RostraError
 
-RETRY_S: Final = 5.0
-RETRY_MAX_S: Final = 180.0
-"""The maximum pause before a retry. As in Consul, the pause starts at ``RETRY_S`` and grows with the square of the consecutive failures."""
+RETRY_S: Final = 1.0
+RETRY_MAX_S: Final = 5.0
+"""The maximum pause before a retry. It is short, because every query fails during an outage, and the watch must resume soon afterwards."""
 
 
 def run(arguments: Sequence[str]) -> int:

@@ -22,7 +22,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, ClassVar, Final, Self
 
-from rostra.cli.http_api import Api, path_of
+from rostra.cli.http_api import SERVER_ERROR, Api, Refused, path_of
 from rostra.cli.kv.key_store import KeyStore, KeyValue, PutResult
 from rostra.errors import Conflict, RostraError
 
@@ -118,6 +118,18 @@ class Lock(ABC):
             self.was_held |= written.is_done and key == self.key
             return written
 
+    def _read_as_waiter(self, key: str, index: int, query: Mapping[str, str], on_wait: Callable[[], None]) -> tuple[int, list[KeyValue]]:
+        """Like ``_read``, but outlasts an outage of the servers, because a waiter has nothing to lose in it."""
+        while True:
+            try:
+                return self._read(key, index, query)
+            except Refused as error:
+                if error.code != SERVER_ERROR:
+                    raise
+            index = 0
+            on_wait()
+            time.sleep(RETRY_S)
+
     def _read(self, key: str, index: int, query: Mapping[str, str]) -> tuple[int, list[KeyValue]]:
         for _ in range(self._retries):
             try:
@@ -143,7 +155,7 @@ class Mutex(Lock):
         index = 0
         is_refused = False
         while True:
-            index, records = self._read(self.key, index, WAIT)
+            index, records = self._read_as_waiter(self.key, index, WAIT, on_wait)
             holder = records[0].session if records else ""
             if records and records[0].flags != self.FLAGS:
                 raise Conflict("Existing key does not match lock use")
@@ -192,7 +204,7 @@ class Semaphore(Lock):
         index = 0
         self._claim(self._contender, b"", {"acquire": self._session, "flags": str(self.FLAGS)})
         while True:
-            index, records = self._read(self._prefix, index, {"recurse": "", **WAIT})
+            index, records = self._read_as_waiter(self._prefix, index, {"recurse": "", **WAIT}, on_wait)
             lock, holders = self._live_holders(records)
             if len(holders) >= self._limit:
                 on_wait()

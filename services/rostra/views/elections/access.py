@@ -25,7 +25,7 @@ class ElectionAccess(Protocol):
     async def destroy_session(self, session_id: str) -> None: ...
 
     async def write(self, operation: KeyOperation) -> None:
-        """Locks or unlocks the key. Afterwards ``record`` shows the write. Raises ``Conflict`` if the lock is not available."""
+        """Locks, unlocks or deletes the key. Afterwards ``record`` shows the write. Raises ``Conflict`` if the lock is not available."""
         ...
 
     async def wait_for_change(self, known: KeyValue | None, session: Session) -> None:

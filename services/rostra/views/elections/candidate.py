@@ -7,7 +7,9 @@ That period is the candidate's *lease*.
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator
+import math
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from functools import partial
 from typing import Final
 
 from msgspec import Struct
@@ -15,9 +17,9 @@ from msgspec import Struct
 from rostra.common.loop.stream_tasks import StreamTasks
 from rostra.common.model.catalog import SERF_HEALTH
 from rostra.common.model.keys import KeyOperation, KeyVerb
-from rostra.common.model.sessions import Session
+from rostra.common.model.sessions import Session, SessionBehavior
 from rostra.common.text.durations import parse_duration
-from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied, RostraError
+from rostra.errors import BadRequest, Busy, Conflict, NotFound, PermissionDenied, RostraError
 from rostra.views.elections.access import ElectionAccess
 
 RETRY_DELAY_S: Final = 0.25
@@ -38,19 +40,22 @@ class CandidateStatus(Struct, frozen=True):
 
 
 class Candidate:
-    """One client's candidacy for the lock on a key. With ``releases_if_broken``, not even a broken stream causes a lock delay."""
+    """One client's candidacy for the lock on a key. ``has_lock_delay`` is whether the client has asked for a lock delay."""
 
-    def __init__(self, access: ElectionAccess, session: Session, key: bytes, value: bytes, *, releases_if_broken: bool = False) -> None:
+    def __init__(self, access: ElectionAccess, session: Session, key: bytes, value: bytes, *, has_lock_delay: bool = True) -> None:
         self._access = access
         self._session = session
         self._key = key
         self._value = value
-        self._releases_if_broken = releases_if_broken
+        self._has_lock_delay = has_lock_delay
         self._safe_until = 0.0
         """The loop time until which no rival can hold the lock. Only the first renewal sets it, because it is not known when the Raft
         leader started the timer of the new session."""
         self._locking: asyncio.Task[None] | None = None
         """The lock write that is in flight. It outlives the stream, because the writes of ``end`` must come after it."""
+        self._has_tried_to_lock = False
+        self._next_lock_at = 0.0
+        """The loop time before which no lock write is tried, because the last one has failed."""
         self._wake = asyncio.Event()
         self._exit_error: RostraError | None = None
         self._leaving = False
@@ -90,10 +95,14 @@ class Candidate:
                     if self._exit_error is not None:
                         raise self._exit_error
                     return
+                wake_at = self._safe_until if status.leads else math.inf
                 if self._locking is None and self._wants_to_lock():
-                    self._locking = asyncio.create_task(self._lock(), name="election: lock")
+                    if asyncio.get_running_loop().time() >= self._next_lock_at:
+                        self._locking = asyncio.create_task(self._lock(), name="election: lock")
+                    else:
+                        wake_at = min(wake_at, self._next_lock_at)
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout_at(self._safe_until if status.leads else None):
+                    async with asyncio.timeout_at(wake_at if wake_at < math.inf else None):
                         await self._wake.wait()
 
     async def end(self) -> None:
@@ -107,15 +116,27 @@ class Candidate:
                 await self._locking
             if self._needs_grace:
                 await asyncio.sleep(HANDOVER_GRACE_S)
-            if self._releases_if_broken or not self._may_act_as_leader:
-                with contextlib.suppress(Conflict, PermissionDenied):  # it did not lead, or may no longer write the key
-                    await self._access.write(KeyOperation(KeyVerb.UNLOCK, self._key, session=self._session.id))
-            await self._access.destroy_session(self._session.id)
-        except RostraError:
+            async with asyncio.timeout(_lease_s(self._session)):
+                if (operation := self._last_write()) is not None:
+                    with contextlib.suppress(Conflict, PermissionDenied):  # it did not lead, or may no longer write the key
+                        await _despite_rate_limits(partial(self._access.write, operation))
+                await _despite_rate_limits(partial(self._access.destroy_session, self._session.id))
+        except RostraError, TimeoutError:
             pass  # the session expires automatically after its TTL
         finally:
             if not self.ended.done():
                 self.ended.set_result(None)
+
+    def _last_write(self) -> KeyOperation | None:
+        """Returns the write that frees the key without a lock delay, or None if the delay must apply."""
+        unlock, record = KeyOperation(KeyVerb.UNLOCK, self._key, session=self._session.id), self._access.record
+        if not self._may_act_as_leader:
+            return unlock if self._has_tried_to_lock else None
+        if self._has_lock_delay:
+            return None
+        if self._session.behavior is SessionBehavior.DELETE and record is not None and self._is_holder:
+            return KeyOperation(KeyVerb.DELETE_CAS, self._key, index=record.modify_index)
+        return unlock
 
     @property
     def _is_holder(self) -> bool:
@@ -147,12 +168,14 @@ class Candidate:
     async def _lock(self) -> None:
         """Tries once to acquire the lock. Runs in its own task, because ``run`` must report a loss of leadership in time, however long a
         write takes."""
+        self._has_tried_to_lock = True
         try:
             await self._access.write(KeyOperation(KeyVerb.LOCK, self._key, self._value, session=self._session.id))
         except BadRequest as error:  # a retry cannot succeed
             self.leave(self._session_ended() if error.field == "session" else error)
-        except RostraError:  # a lock delay, another candidate was faster, or there is no leader
-            await asyncio.sleep(RETRY_DELAY_S)
+        except RostraError as error:  # a lock delay, a rate limit, another candidate was faster, or there is no leader
+            pause_s = max(RETRY_DELAY_S, error.retry_after_s if isinstance(error, Conflict | Busy) else 0.0)
+            self._next_lock_at = asyncio.get_running_loop().time() + pause_s
         self._locking = None
         self._wake.set()
 
@@ -186,6 +209,15 @@ class Candidate:
                 return
             except RostraError:  # the lease runs out if this lasts
                 await asyncio.sleep(RETRY_DELAY_S)
+
+
+async def _despite_rate_limits(write: Callable[[], Awaitable[None]]) -> None:
+    """Repeats a write until it is admitted. A refused release would leave the key locked until the session expires."""
+    while True:
+        try:
+            return await write()
+        except Busy:
+            await asyncio.sleep(RETRY_DELAY_S)
 
 
 def _lease_s(session: Session) -> float:

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from rostra.common.loop.stream_tasks import StreamTasks
 from rostra.common.model.catalog import SERF_HEALTH
 from rostra.common.model.proto_keys import session_from_proto
-from rostra.common.model.sessions import DEFAULT_LOCK_DELAY_NS, Session, SessionBehavior, with_bound_checks
+from rostra.common.model.sessions import DEFAULT_LOCK_DELAY_NS, Session, with_bound_checks
 from rostra.common.text.durations import parse_duration
 from rostra.errors import BadRequest, NotReady, RostraError
 from rostra.v1.sessions_pb2 import ElectRequest, ElectResponse
@@ -62,8 +62,7 @@ class Elections:
         except asyncio.CancelledError:
             self._clean_up_in_background(_destroy(access, creation), context)
             raise
-        is_undelayed = not wanted.lock_delay_ns and wanted.behavior is SessionBehavior.RELEASE
-        candidate = Candidate(access, session, first.key, first.value, releases_if_broken=is_undelayed)
+        candidate = Candidate(access, session, first.key, first.value, has_lock_delay=wanted.lock_delay_ns > 0)
         self._candidates.add(candidate)
         candidate.ended.add_done_callback(lambda _: self._candidates.discard(candidate))
         if self._is_stopping.is_set():

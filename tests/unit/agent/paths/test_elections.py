@@ -15,9 +15,9 @@ from rostra.common.model.sessions import DestroySession
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.errors import NoPath
+from rostra.errors import NoPath, RateLimited
 from rostra.gateway.grpc_port.elections import GatewayElections
-from rostra.v1.sessions_pb2 import ElectRequest
+from rostra.v1.sessions_pb2 import SESSION_BEHAVIOR_DELETE, SESSION_BEHAVIOR_RELEASE, ElectRequest
 from rostra.v1.sessions_pb2_grpc import SessionServiceStub
 from tests.support.virtual_time import in_virtual_time
 
@@ -143,11 +143,12 @@ async def test_a_partitioned_leader_steps_down_before_its_ttl_or_gossip_can_free
         client.agent.tap.is_cut = False
 
 
+@pytest.mark.parametrize("behavior", [SESSION_BEHAVIOR_RELEASE, SESSION_BEHAVIOR_DELETE])
 @pytest.mark.parametrize(("lock_delay_ns", "is_delayed"), [(0, False), (30 * SECOND_NS, True)])
 @in_virtual_time
-async def test_a_broken_stream_causes_only_a_requested_lock_delay(tmp_path, lock_delay_ns, is_delayed):
+async def test_a_broken_stream_causes_only_a_requested_lock_delay(tmp_path, lock_delay_ns, is_delayed, behavior):
     async with client_at(tmp_path) as client:
-        one, two = await client.elect(session={"lock_delay_ns": lock_delay_ns}), await client.elect()
+        one, two = await client.elect(session={"lock_delay_ns": lock_delay_ns, "behavior": behavior}), await client.elect()
         one.call.cancel()
         await asyncio.sleep(1)
         assert (two.leads, len(client.sessions())) == (not is_delayed, 1)
@@ -208,3 +209,29 @@ async def test_a_stopping_agent_releases_the_lock_after_a_second_and_refuses_new
         assert (client.sessions(), client.store.keys.locks.delay_end(b"leader")) == ([], 0)
         assert (await client.elect()).ended is grpc.StatusCode.UNAVAILABLE
         assert (stream.reported[-1][0].leads, stream.ended) == (False, grpc.StatusCode.UNAVAILABLE)
+
+
+@in_virtual_time
+async def test_a_waiter_writes_once_during_a_lock_delay(tmp_path):
+    async with client_at(tmp_path) as client:
+        one, two = await client.elect(), await client.elect()
+        one.call.cancel()
+        await asyncio.sleep(1)
+        before = len(client.site.log.proposals)
+        await asyncio.sleep(10)
+        assert (two.leads, len(client.site.log.proposals) - before <= 1) == (False, True)
+
+
+@in_virtual_time
+async def test_a_resignation_outlasts_a_rate_limit(tmp_path, monkeypatch):
+    async def refuse(command):
+        raise RateLimited("try later")
+
+    async with client_at(tmp_path) as client:
+        one, two = await client.elect(), await client.elect()
+        with monkeypatch.context() as patch:
+            patch.setattr(client.agent.hub, "write", refuse)
+            await one.call.done_writing()
+            await asyncio.sleep(3)
+        await asyncio.sleep(1)
+        assert (two.leads, len(client.sessions())) == (True, 1)

@@ -358,3 +358,9 @@ def test_only_an_unrestricted_identity_is_shown_for_all_datacenters(
 ) -> None:
     agent.responses["GET /v1/acl/token/self"] = {**TOKEN, "ServiceIdentities": [{"ServiceName": "web", "Datacenters": datacenters}]}
     assert f"web (Datacenters: {shown})" in rostra("acl", "token", "read", "-self").out
+
+
+@pytest.mark.parametrize(("own", "text"), [({}, "Token not found with ID"), ((403, "ACL not found"), "403 (ACL not found)")])
+def test_a_missing_token_is_told_from_an_unknown_caller(rostra: Rostra, agent: FakeAgent, own: object, text: str) -> None:
+    agent.responses.update({f"GET /v1/acl/token/{SECRET}": (403, "ACL not found"), "GET /v1/acl/token/self": own})
+    assert text in rostra("acl", "token", "read", "-id", SECRET).err

@@ -9,12 +9,15 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
+from contextlib import nullcontext
+from unittest.mock import Mock
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
 from rostra.cli import exits
 from rostra.cli.commands import lock
+from rostra.cli.http_api import Refused
 from rostra.cli.kv import lock_recipe
 from rostra.cli.kv.lock_recipe import Mutex, key_under
 
@@ -154,3 +157,13 @@ def test_a_program_on_a_terminal_can_ask_for_a_password(fragile: Agent) -> None:
 )
 def test_the_key_of_a_lock_has_one_slash_between_its_parts(prefix: str, key: str) -> None:
     assert key_under(prefix, ".lock") == key
+
+
+@pytest.mark.parametrize(("code", "outlasts"), [(500, True), (403, False)])
+def test_a_waiter_outlasts_an_outage_but_not_a_refusal(code: int, outlasts: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("rostra.cli.kv.lock_recipe.RETRY_S", 0.0)
+    store = Mock(read=Mock(side_effect=[*[Refused("reading", code, "")] * 30, (1, [])]), put=Mock(return_value=Mock(is_done=True)))
+    lock, waits = Mutex(store, "l", "mine"), Mock()
+    with nullcontext() if outlasts else pytest.raises(Refused):
+        lock.acquire(waits)
+    assert (lock.was_held, waits.called) == (outlasts, outlasts)
