@@ -168,7 +168,7 @@ async def test_without_a_server_an_answered_name_is_answered_and_any_other_is_un
 
 @pytest.mark.ci
 async def test_a_released_topic_is_still_answered_without_a_server(bench: Bench) -> None:
-    await bench.reader().wait((Topic(TopicKind.SERVICE, "web"),), lambda _: True, timeout_s=20)
+    await bench.reader().wait((Topic(TopicKind.SERVICE, "web"),), Consistency.STALE, lambda _: True, timeout_s=20)
     bench.hub._subscriptions.sweep(asyncio.get_running_loop().time() + 1000)
     assert bench.published == set()
     await bench.cut()
