@@ -223,7 +223,7 @@ def main() -> int:
     options = parser.parse_args()
     options.few = min(options.few, options.agents)
     return scale_run.run(
-        f"{options.agents:,} agents",
+        f"{options.agents:,} agents, {options.changes} changes/s",
         options,
         partial(stages, options.agents),
         partial(simulate, options=options),
