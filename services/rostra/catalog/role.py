@@ -44,6 +44,7 @@ from rostra.catalog.cluster.autopilot import Autopilot
 from rostra.catalog.cluster.leader_loop import LeaderLoop
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.cluster.missing_nodes import MissingNodes
+from rostra.catalog.cluster.reboot_hold import RebootHold
 from rostra.catalog.cluster.server_links import ServerLinks
 from rostra.catalog.console.servicer import ConsoleServicer
 from rostra.catalog.discovery.maintenance_servicer import MaintenanceServicer
@@ -249,12 +250,14 @@ class CatalogRole:
             hold_s=hold_s,
             rng=rng,
             read_hint=lambda process_id: hint.mark(read_scope(self.driver.cluster_id, process_id)) if hint else None,
+            hold_is_over=lambda: self._settings.observer or self._reboot_hold.is_over(),
         )
 
     def _build_cluster(self) -> None:
         identity, gossip, rng = self._identity, self._gossip, self._rng
         is_open = self._settings.admission is None
         self.members = MemberTracker(gossip, rng, lambda member: is_open or matches_records(self.driver.state.store, member))
+        self._reboot_hold = RebootHold(self.members, lambda: self.driver.state.store)
         self.missing_nodes = MissingNodes(
             datacenter=identity.datacenter, gossip=gossip, members=self.members, leadership=self.leadership, driver=self.driver, rng=rng
         )

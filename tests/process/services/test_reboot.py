@@ -2,10 +2,12 @@
 
 import json
 import socket
+from contextlib import suppress
 
+import dns.exception
 import pytest
 
-from tests.support.waiting import eventually
+from tests.support.waiting import Stopwatch, eventually
 
 from ..deploy.previous import NoHistory, commit_of, prepared_version
 from ..harness.defaults import SOON_S
@@ -15,8 +17,8 @@ pytestmark = pytest.mark.process
 
 
 @pytest.fixture
-def rebooted(start_six):
-    """Returns the node without ``local``, and a session. The service ``dead`` was passing, and has not returned."""
+def switched_off(start_six):
+    """Returns the stopped node, and a session. The service ``dead`` was passing, and has not returned."""
     node = start_six()
     with socket.create_server((HOST, 0)) as application:
         check = {"TCP": f"{HOST}:{application.getsockname()[1]}", "Interval": "1s"}
@@ -29,6 +31,13 @@ def rebooted(start_six):
         eventually(lambda: "boot:" in roles.read_text(), SOON_S, "gossip stores the boot ID")
         node.kill()
     roles.write_text(json.dumps({key.replace("boot:", "boot:former-"): value for key, value in json.loads(roles.read_text()).items()}))
+    return node, session
+
+
+@pytest.fixture
+def rebooted(switched_off):
+    """The node runs again, without ``local``."""
+    node, session = switched_off
     for role in ROLES:
         if role != "local":
             node.start_one(role)
@@ -53,6 +62,18 @@ def test_a_result_from_before_the_reboot_does_not_count(rebooted):
     eventually(lambda: node.dns.addresses("unchecked.service.consul"), SOON_S, "the node's services return")
     eventually(lambda: checks(node) == {"serfHealth": "passing", "service:dead": "critical"}, SOON_S, "the new result")
     assert_only_the_leader_removed_its_check(node)
+
+
+def test_not_even_the_first_response_has_a_result_from_before_the_reboot(switched_off):
+    node, _ = switched_off
+    for role in ("gossip", "catalog", "dns", "gateway", "consensus"):
+        node.start_one(role)
+    watch, code = Stopwatch(), "SERVFAIL"
+    while code == "SERVFAIL":  # without a pause: the old result was served for only 0.1 s
+        assert watch.is_within(SOON_S)
+        with suppress(dns.exception.Timeout):
+            code = node.dns.code("dead.service.consul", within_s=0.1)
+    assert code == "NXDOMAIN"
 
 
 def test_a_leader_of_version_0_12_returns_the_services_too(rebooted):

@@ -4,6 +4,7 @@
 ``admitted``        checks members against the admission records of a secure cluster; pure
 ``reconcile``       compares members with the catalog, and returns the commands that correct it; pure
 ``leader_loop``     proposes these commands while this server is the leader
+``reboot_hold``     holds the first reads until the leader has marked the rebooted nodes
 ``missing_nodes``   makes gossip contact the registered nodes that it does not list as alive
 ``absences``        decides when such a node counts as failed; pure
 ``server_links``    checks that a catalog in a separate process reaches the consensus role of each server

@@ -111,7 +111,7 @@ class LeaderLoop:
     async def _lead(self, term: int) -> None:
         """Does the leader's work. Returns when this server is no longer the leader of that term, or after an error that needs a retry."""
         try:
-            await self._reads.wait_until_fresh(Consistency.DEFAULT)
+            await self._reads.catch_up(Consistency.DEFAULT)
             await self._members.wait_for_list(FIRST_LIST_TIMEOUT_S)
             self._require_leadership(term)
             log.info("cluster leadership acquired", extra={"term": term})

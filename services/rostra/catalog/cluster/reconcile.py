@@ -153,6 +153,13 @@ def is_critical(store: Store, node: Node) -> bool:
     return _health(store, node.name) is HealthStatus.CRITICAL
 
 
+def has_unmarked_results(store: Store, member: Member) -> bool:
+    """Whether the leader has yet to mark the member's check results as outdated."""
+    return member.status is MemberStatus.ALIVE and any(
+        each.kind is ReconciliationKind.OUTDATED for each in _outdated_results(store, member)
+    )
+
+
 def _reconcile_alive(store: Store, member: Member, datacenter: str) -> Reconciliation | None:
     """Returns the change that registers a living member, if one is needed. Its ``serfHealth`` is critical if nothing runs its checks."""
     old = store.nodes.get(fold(member.name))

@@ -22,7 +22,7 @@ from rostra.errors import NoLeader, NotServed, RostraError
 from rostra.views.applied_index import AppliedIndex
 
 RETRY_INTERVAL_S: Final = 0.02
-"""Pause after a failed round."""
+"""Pause after a failed round, and between two checks of the first hold."""
 DISK_POLL_INTERVAL_S: Final = 0.5
 """While reads wait, consensus is polled at this interval to find out whether its disk is full or hangs."""
 NO_CONSENSUS: Final = "the catalog cannot reach the consensus role of its server"
@@ -58,7 +58,7 @@ class ReadRounds:
 
     ``hold_s`` is the longest that a read waits for a leader, and ``leader_wait_s`` returns how much of that is left. ``read_hint`` returns
     a read index that a consensus process on this host has published, if there is one, as a pair of its shared page's identity and the
-    index.
+    index. After the start, reads also wait until ``hold_is_over`` returns true for a fresh state.
     """
 
     def __init__(
@@ -70,6 +70,7 @@ class ReadRounds:
         hold_s: float,
         rng: random.Random,
         read_hint: Callable[[str], HintValue | None],
+        hold_is_over: Callable[[], bool],
     ) -> None:
         self._consensus = consensus
         self._applied = applied
@@ -84,6 +85,7 @@ class ReadRounds:
         self._disk_problem = ""
         self._needs_disk_check = asyncio.Event()
         self._read_hint = read_hint
+        self._hold_is_over = hold_is_over
         self.consensus_process = ""
         """The ID of the consensus process that serves the rounds. It is passed to ``read_hint``, because only that process's hint is
         valid."""
@@ -94,6 +96,15 @@ class ReadRounds:
         Raises ``failure()`` after ``timeout_s``, whose default and maximum is ``hold_s``. ``read_index`` is the result of
         ``local_read_index``, if the caller already has it.
         """
+        index = await self.catch_up(consistency, timeout_s, read_index)
+        if consistency is Consistency.STALE or self._hold_is_over():
+            return index
+        while not self._hold_is_over():  # noqa: ASYNC110 - gossip, the log and the clock can each end it, once in the life of a process
+            await asyncio.sleep(RETRY_INTERVAL_S)
+        return self._applied.index
+
+    async def catch_up(self, consistency: Consistency, timeout_s: float | None = None, read_index: int | None = None) -> int:
+        """``wait_until_fresh`` without the first hold, for the leader's work that ends it."""
         if consistency is Consistency.STALE:
             return self._applied.index
         limit_s = self._hold_s if timeout_s is None else min(timeout_s, self._hold_s)
@@ -146,8 +157,10 @@ class ReadRounds:
         if consistency not in self._batches:
             return 0
         if consistency is Consistency.DEFAULT and (mark := self._read_hint(self.consensus_process)):
-            return 0 if self._applied.is_unconfirmed else mark[1]
-        return self._consensus.read_index_in_process(consistency)
+            index = 0 if self._applied.is_unconfirmed else mark[1]
+        else:
+            index = self._consensus.read_index_in_process(consistency)
+        return 0 if 0 < index <= self._applied.index and not self._hold_is_over() else index
 
     async def run(self) -> None:
         """Keeps a stream to consensus open, and sends the rounds on it. Runs until cancelled."""
