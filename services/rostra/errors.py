@@ -47,7 +47,7 @@ VIEW_LIMIT = "limits.max_view_bytes"
 """The setting that ``NoRoomForView`` names."""
 TRY_LATER = "rate limit exceeded at this server (limits.request_limits): try again later"
 FORGOTTEN = "is no longer known"
-"""The end of the error for a retried write that was already applied. Older servers send the same text."""
+"""The end of the error for a retried write that was already applied."""
 OVERLOADED = f"{FOR_CLIENTS}too many writes are waiting; this one was not applied, try again later"
 NO_TTL = "does not have associated TTL"
 STILL_RECEIVING = "this agent is still receiving the response from its server: the result is large, or changes too often"
@@ -228,3 +228,7 @@ class Timeout(RostraError):
 
 class Unsupported(RostraError):
     """The request is valid, but this version does not support it."""
+
+
+class TooOld(Unsupported):
+    """A peer runs a release that this one does not work with."""

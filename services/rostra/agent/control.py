@@ -78,8 +78,7 @@ class Control:
         return self.node.logs(level, as_json=as_json)
 
     async def stats(self) -> Mapping[str, Mapping[str, str]]:
-        """Returns the statistics of all roles of the node. Gossip is also queried directly, because its process may be of an older
-        version."""
+        """Returns the statistics of all roles of the node. Gossip is also queried directly, so that its failure shows."""
         groups: dict[str, dict[str, str]] = {
             "build": {"version": VERSION, "python": platform.python_version(), "prerelease": ""},
             "runtime": {

@@ -153,7 +153,7 @@ class DnsWorkers:
         environment[PARENT_VARIABLE] = str(os.getpid())
         environment[WORKER_VARIABLE] = PRELOADING if self._preloads else "plain"
         while True:
-            if not await on_disk(self._file.exists):  # a DNS service of version 0.10 removes it when it stops
+            if not await on_disk(self._file.exists):
                 try:
                     await on_disk(self._write)
                 except OSError:

@@ -50,14 +50,12 @@ from rostra.catalog.console.servicer import ConsoleServicer
 from rostra.catalog.discovery.maintenance_servicer import MaintenanceServicer
 from rostra.catalog.discovery.registration_servicer import RegistrationServicer
 from rostra.catalog.discovery.servicer import CatalogServicer
-from rostra.catalog.driver.author_gate import AuthorGate
 from rostra.catalog.driver.command_writer import CommandWriter
 from rostra.catalog.driver.driver import CatalogDriver
 from rostra.catalog.driver.duplicate_ids import Sender, refuse_duplicate_id
 from rostra.catalog.driver.kept_results import with_kept_results
 from rostra.catalog.driver.leadership import LeadershipWatch
 from rostra.catalog.driver.log_time import LogTimeKeeper
-from rostra.catalog.driver.node_operations import without_name_first
 from rostra.catalog.driver.read_rounds import ReadRounds
 from rostra.catalog.federation.datacenters import ConnectToServer, DatacenterRouter, cannot_connect
 from rostra.catalog.kv.key_names import check_new_names
@@ -230,8 +228,6 @@ class CatalogRole:
             unreached_servers=self._links.unreached,
         )
         timeout_s = self.leadership.leader_wait_s
-        # Decides whether commands record their author, which requires a newer command version.
-        self._authors = AuthorGate(consensus, lambda: self.driver.state)
         self.writes = CommandWriter(
             consensus,
             lambda: self.driver.state.results,
@@ -240,8 +236,6 @@ class CatalogRole:
             rng=rng,
             admit=self._admit,
             complete=lambda registration: with_kept_results(registration, self.driver.state.store),
-            downgrade=lambda command: without_name_first(command, self.driver.state.store),
-            admits_author=self._authors.admits,
         )
         self.reads = ReadRounds(
             consensus,
@@ -439,7 +433,6 @@ class CatalogRole:
                 tasks.create_task(self.leadership.run(), name="catalog: leadership")
                 tasks.create_task(self.leadership.report_catching_up(self.stream_servicer.report_to_all), name="catalog: new leaders")
                 tasks.create_task(self.writes.run(), name="catalog: writes")
-                tasks.create_task(self._authors.run(), name="catalog: authors")
                 tasks.create_task(self.reads.run(), name="catalog: reads")
                 tasks.create_task(self._parts.outages.run(), name="catalog: outages")
                 tasks.create_task(self._tick(), name="catalog: clock")

@@ -39,7 +39,7 @@ def fetch_pages(api: Api, name: str, query: Mapping[str, str], doing: str, *, cu
 
 
 def caveats(response: Mapping[str, Any]) -> list[str]:
-    """Returns the known reasons why a response may be incomplete or outdated. An agent of version 0.2 sends no field ``hidden``."""
+    """Returns the known reasons why a response may be incomplete or outdated."""
     found = []
     if hidden := response.get("hidden"):
         found.append(f"Results may be hidden: the token may not read all {' and '.join(f'{resource}s' for resource in hidden)}.")

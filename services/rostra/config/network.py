@@ -46,8 +46,7 @@ _CONFIRM = "confirm or change it with -advertise or -bind"
 _LISTED_MAX = 10
 """The most addresses that a message lists."""
 _FIRST_ADDRESSES = 256
-"""Version 0.10 read only this many IPv4 addresses of a machine. They are still preferred, so that an upgraded node keeps the address that
-it had."""
+"""A machine's first IPv4 addresses are preferred, so that a node keeps the address that its data directory has."""
 
 
 def resolve_addresses(merged: Merged, machine: Machine, diagnostics: Diagnostics, *, spans_hosts: bool = False) -> dict[str, str]:

@@ -132,7 +132,7 @@ def from_document(key: Key, value: Any) -> Value:
     if kind in (Kind.INT, Kind.PORT) and isinstance(value, float) and value.is_integer():
         value = int(value)  # some tools have only one number type and write 80.0
     if key.path.endswith(".tls_ecdh_curves") and isinstance(value, list):
-        value = ",".join(map(str, value))  # version 0.9 expected a list
+        value = ",".join(map(str, value))
     if kind is Kind.TABLE:
         return _expect(value, isinstance(value, dict), "a table")
     if kind is Kind.LIST:

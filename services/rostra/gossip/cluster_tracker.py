@@ -51,9 +51,8 @@ class ClusterTracker:
         self.cluster = "" if profile.is_server and not profile.is_pinned else cluster
         self._name = name
         self._has_addresses = has_addresses
-        self._servers: dict[str, str | None] = {}
-        """The cluster tag of each other alive server, by name. It is None for a version before 0.4, and empty if the server does not know
-        its cluster yet."""
+        self._servers: dict[str, str] = {}
+        """The cluster tag of each other alive server, by name. It is empty if the server does not know its cluster yet."""
         self._own_servers: set[str] = set()
         """The names of the servers that had this member's cluster in this run, or that take over its clients."""
         self._succeeds = ""
@@ -96,16 +95,16 @@ class ClusterTracker:
         """Records a change of a member. Returns True if the caller must call ``reconcile``, after any other changes that arrived at the
         same time."""
         before = (self._servers.get(member.name, False), self.cluster, len(self._own_servers))
-        datacenter, tag = member.tags.get("dc", ""), member.tags.get(CLUSTER_TAG)
+        datacenter, tag = member.tags.get("dc", ""), member.tags.get(CLUSTER_TAG, "")
         if member.name == self._name:
             if self.profile.is_server and not (self.profile.is_pinned and self.cluster):
-                self.cluster = tag or ""
+                self.cluster = tag
         elif (
             member.status is MemberStatus.ALIVE
             and is_server(member.tags, datacenter)
             and (datacenter != self.profile.datacenter) is self.profile.is_wan
         ):
-            self._servers[member.name] = None if self.profile.is_wan else tag
+            self._servers[member.name] = "" if self.profile.is_wan else tag
             if member.tags.get(SUCCEEDS_TAG) == self.cluster:
                 self._own_servers.add(member.name)
         else:
@@ -147,15 +146,13 @@ class ClusterTracker:
             return
         served = {"", self.cluster, *self._servers.values()}
         tags = (member.tags.get(CLUSTER_TAG, "") for member in members if member.status is MemberStatus.ALIVE)
-        # A server before version 0.4 announces no cluster, so any client may belong to it.
-        if None not in served and (orphans := Counter(tag for tag in tags if tag not in served)):
+        if orphans := Counter(tag for tag in tags if tag not in served):
             self._succeeds = orphans.most_common(1)[0][0]
 
     def _choose(self, largest: str, *, join_succeeded: bool, is_restored: bool) -> None:
         """Sets a client's cluster to ``largest``, the one with the most alive servers, if it has none yet or has a reason to change."""
         if not self.cluster:
-            if None not in self._servers.values():  # older servers may be the cluster of this member
-                self.cluster = largest
+            self.cluster = largest
         elif self.lacks_servers and (join_succeeded or is_restored or self._own_servers & self._servers.keys()):
             why = (
                 "the join addresses point to the new cluster"

@@ -1,6 +1,6 @@
 """Reports a name conflict, in which two processes claim to be the same node, as the persistent problem (trouble) ``namesake``.
 
-The affected node reports it, and so do the servers, because that node may run an older version.
+The affected node reports it, and so do the servers.
 """
 
 from collections.abc import Mapping

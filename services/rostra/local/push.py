@@ -310,7 +310,7 @@ class Push:
             if owner != self._owner:
                 self._owner_changed.set()
                 self.compare_soon()
-                # limits the rate, because older servers let two machines take the entry from each other endlessly
+                # limits the rate, in case two machines take the entry from each other
                 await asyncio.sleep(MIN_RETRY_PAUSE_S)
             elif before is not None and loads != before[0]:
                 self.compare_soon()

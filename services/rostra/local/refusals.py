@@ -103,8 +103,7 @@ class Refusals:
 class RefusedFailures:
     """The keys of the critical checks that the catalog refuses, and does not have as critical already. Keys are in lower case.
 
-    Their instances would stay in DNS as healthy, so they must leave the catalog. A removal needs fewer permissions than a new check, and
-    older servers accept it too."""
+    Their instances would stay in DNS as healthy, so they must leave the catalog. A removal needs fewer permissions than a new check."""
 
     def __init__(self) -> None:
         self._service_checks: set[str] = set()

@@ -26,7 +26,8 @@ These serve ``/v1/console``, which the pages, ``rostra status``, ``rostra explai
 ``verdicts``       turns these facts into verdicts
 ``backups``        the verdict on whether the newest backup could restore the cluster
 ``troubles``       the verdicts on problems that processes and other nodes report about themselves
-``split_servers``  the verdicts on servers that run as several processes: the log's disk, and agents too old to use them
+``split_servers``  the verdict on the disks of a server that runs as several processes
+``versions``       the verdict on peers that are too old
 ``runners``        the verdict on whether any agent runs the checks of external nodes
 ``node_map``       the coordinates of all nodes, for the map
 ``watch``          streams a list as server-sent events

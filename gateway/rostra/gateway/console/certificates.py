@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from rostra.common.model.members import Member, MemberStatus
-from rostra.common.telemetry.certificate_tags import FOR_CONSENSUS, RENEWS_TAG, expiring_certificates, reports_certificates
+from rostra.common.telemetry.certificate_tags import FOR_CONSENSUS, RENEWS_TAG, expiring_certificates
 from rostra.gateway.console.messages import Fields
 
 MAX_ROWS: Final = 10
@@ -12,8 +12,8 @@ MAX_ROWS: Final = 10
 
 
 def certificates(members: Sequence[Member], now_s: float) -> Fields:
-    """Returns the ``certificates`` field of ``/v1/console/now``: the nodes whose certificates expire first, the ``count`` of all such
-    nodes, and the number of live nodes that are too old to report."""
+    """Returns the ``certificates`` field of ``/v1/console/now``: the nodes whose certificates expire first, and the ``count`` of all
+    such nodes."""
     current_members = [member for member in members if member.status in (MemberStatus.ALIVE, MemberStatus.FAILED)]
     earliest = sorted((found[0], member.name) for member in current_members if (found := expiring_certificates(member.tags)))
     renewing = {(member.name, member.tags[RENEWS_TAG]) for member in current_members if RENEWS_TAG in member.tags}
@@ -29,7 +29,6 @@ def certificates(members: Sequence[Member], now_s: float) -> Fields:
             for first, node in earliest[:MAX_ROWS]
         ],
         "count": len(earliest),
-        "unreported": sum(member.status is MemberStatus.ALIVE and not reports_certificates(member.tags) for member in current_members),
     }
 
 

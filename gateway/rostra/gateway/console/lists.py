@@ -19,7 +19,7 @@ from rostra.common.model.processes import NodeProcess
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.role_clients.console import ConsoleClient
 from rostra.common.role_clients.dns import DnsClient
-from rostra.errors import BadRequest, NoPath, RostraError, Unsupported
+from rostra.errors import BadRequest, NoPath, RostraError
 from rostra.gateway.api.base.remote_datacenters import no_path, other_datacenter
 from rostra.gateway.console import parameters as read
 from rostra.gateway.console.dns import dns_outage, dns_service
@@ -122,8 +122,6 @@ class Lists:
         except BadRequest as error:
             where = f"invalid parameter {error.field}: " if error.field else ""
             raise HttpError(400, f"Bad request: {where}{error}") from error
-        except Unsupported as error:
-            raise HttpError(501, "The servers of this datacenter do not support this request yet; upgrade them") from error
         except NoPath as error:
             raise no_path() from error
 

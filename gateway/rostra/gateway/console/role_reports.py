@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 from rostra.common.model.processes import RoleProcess
 from rostra.common.rpc.caller import TOKEN
-from rostra.errors import PermissionDenied, RostraError, Unsupported
+from rostra.errors import PermissionDenied, RostraError
 from rostra.gateway.console.roles import NoReport, Report
 
 FIRST_WAIT_S: Final = 0.1
@@ -59,8 +59,6 @@ class RoleReports:
         try:
             async with asyncio.timeout(TIMEOUT_S):
                 report = await self._fetch(key.node, key.address)
-        except Unsupported:
-            report = NoReport.OLD_VERSION
         except PermissionDenied:
             report = NoReport.DENIED
         except RostraError, TimeoutError:

@@ -17,8 +17,6 @@ from rostra.gateway.console.messages import Fields
 
 ABSENT: Final = "absent"
 """The state of a role that the server does not run."""
-_MAY_LACK_TAG: Final = ("0.1.", "0.2.", "0.3.")
-"""The versions whose servers may lack the tag ``down``, so that its absence proves nothing."""
 _HOST_TAGS: Final = {"consensus": SERVER_HOST_TAG, "catalog": ADMISSION_HOST_TAG}
 _GOSSIP: Final = {"alive": ProcessState.RUNNING, "failed": ProcessState.DOWN, "left": ProcessState.STOPPED}
 
@@ -28,7 +26,6 @@ class NoReport(enum.Enum):
 
     PENDING = "pending"
     UNREACHABLE = "unreachable"
-    OLD_VERSION = "old_version"
     DENIED = "denied"
     NO_GOSSIP = "no_gossip"
     OTHER_DATACENTER = "other_datacenter"
@@ -100,7 +97,6 @@ def _inferred(server: Fields, member: Member | None) -> Fields:
         if hosts:
             hosts["gossip"] = member.address
         if member.status is MemberStatus.ALIVE:  # the tags of a member that is not alive are outdated
-            if not member.tags.get("build", "").startswith(_MAY_LACK_TAG):
-                states["catalog"] = states["consensus"]
+            states["catalog"] = states["consensus"]
             states |= {role: ProcessState.DOWN for role in down_roles(member.tags) if role in states}
     return {role: {"state": state.value, "host": hosts.get(role, "")} for role, state in states.items()}

@@ -1,26 +1,11 @@
-"""Produces the verdicts of ``rostra status`` about *split servers*, whose roles run as processes with their own hosts or directories. A
-verdict is a state with a description and advice. Does no I/O."""
+"""Produces the ``disk`` verdict of ``rostra status``, also for *split servers*, whose roles run as processes with their own hosts or
+directories. A verdict is a state with a description and advice. Does no I/O."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from rostra.common.model.admission import ADMISSION_HOST_TAG
-from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.processes import NodeProcess
-from rostra.common.model.servers import SERVER_HOST_TAG, is_rostra_agent, is_server, reads_host_tags
-from rostra.gateway.console.troubles import some_names
-from rostra.gateway.console.verdicts import State, Verdict, disk_verdict, merged, query_failed
-
-
-def older_agents_verdict(members: Sequence[Member], datacenter: str) -> Verdict | None:
-    """Returns a warning that names the agents that are too old to find a split server's addresses, or None if there are none."""
-    agents = [each for each in members if each.status is MemberStatus.ALIVE and is_rostra_agent(each.tags, datacenter)]
-    split = [each.name for each in agents if is_server(each.tags, datacenter) and each.tags.keys() & {SERVER_HOST_TAG, ADMISSION_HOST_TAG}]
-    older = [each.name for each in agents if not reads_host_tags(each.tags)]
-    if not (split and older):
-        return None
-    text = f"Servers that are split across hosts: {some_names(split)}. Agents older than version 0.6 cannot use them: {some_names(older)}."
-    return Verdict(State.WARNING, text, "Upgrade these agents.")
+from rostra.gateway.console.verdicts import Verdict, disk_verdict, merged, query_failed
 
 
 def disks_verdict(local_disk: Mapping[str, Any] | None, processes: Sequence[NodeProcess]) -> Verdict:

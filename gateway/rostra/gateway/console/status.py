@@ -27,9 +27,9 @@ from rostra.common.model.processes import NodeProcess
 from rostra.common.model.runners import RUNNERS
 from rostra.common.model.servers import is_server
 from rostra.common.role_clients.catalog import ReadOptions
-from rostra.common.role_clients.gossip import LAN
+from rostra.common.role_clients.gossip import LAN, WAN
 from rostra.common.role_clients.secrets import RecoveryMark
-from rostra.errors import PermissionDenied, RostraError, Unavailable, UnknownToken, Unsupported
+from rostra.errors import PermissionDenied, RostraError, Unavailable, UnknownToken
 from rostra.gateway.api.base.endpoint_group import EndpointContext, EndpointGroup
 from rostra.gateway.api.base.permissions import UNCHECKED
 from rostra.gateway.console import verdicts
@@ -40,9 +40,10 @@ from rostra.gateway.console.hidden import hidden_from
 from rostra.gateway.console.messages import Fields
 from rostra.gateway.console.parameters import invalid
 from rostra.gateway.console.runners import agentless_verdict, runners_verdict, unrun_checks_verdict
-from rostra.gateway.console.split_servers import disks_verdict, older_agents_verdict
+from rostra.gateway.console.split_servers import disks_verdict
 from rostra.gateway.console.troubles import Observations, has_lost_cluster, rejection_verdict, trouble_verdicts
 from rostra.gateway.console.verdicts import OwnToken, Verdict
+from rostra.gateway.console.versions import versions_verdict
 from rostra.gateway.http.request import Request
 from rostra.v1.common_pb2 import ConnectedReplica
 from rostra.views.access.callers import EVERYBODY, UNREACHABLE, Callers
@@ -78,6 +79,7 @@ class StatusEndpoint(EndpointGroup):
                 "backups": self._check_backups(request, members),
             }
             encrypted = tasks.create_task(self._is_gossip_encrypted(hidden))
+            wan_members = tasks.create_task(self._wan_members())
             replicas = tasks.create_task(self._replicas(request))
             connected: list[ConnectedReplica] = []
             runners = tasks.create_task(self._check_runners(request, connected))
@@ -85,8 +87,8 @@ class StatusEndpoint(EndpointGroup):
             server_processes = await self._cluster_lists.server_processes(request, await members or ())
         found = {subject: task.result() for subject, task in check_tasks.items()}
         found["servers"] = verdicts.with_own_outage(found["servers"], processes)
-        if (older := older_agents_verdict(visible(members.result() or (), request), settings.datacenter)) is not None:
-            found["servers"] = verdicts.merged(found["servers"], older)
+        if refused := versions_verdict(visible([*(members.result() or ()), *wan_members.result()], request), connected):
+            found["versions"] = refused
         found |= {subject: verdict for subject, verdict in runners.result().items() if verdict is not None}
         for subject, verdict in self._check_troubles(request, processes, members.result(), hidden).items():
             found[subject] = verdicts.merged(found[subject], verdict) if subject in found else verdict
@@ -132,6 +134,15 @@ class StatusEndpoint(EndpointGroup):
             for each in sorted(found, key=lambda each: -each.renewed_ns)
         ]
 
+    async def _wan_members(self) -> Sequence[Member]:
+        """Returns the servers of other datacenters. Only a server knows them."""
+        try:
+            async with asyncio.timeout(QUERY_TIMEOUT_S):
+                members, _ = await self._backends.gossip.list_members(WAN)
+        except RostraError, TimeoutError:
+            return ()
+        return [each for each in members if each.tags.get("dc") != self._settings.datacenter]
+
     async def _is_gossip_encrypted(self, hidden: Sequence[str]) -> bool | None:
         """Whether gossip is encrypted. Returns None if the token may not know, or if gossip does not respond."""
         if "agent" in hidden:
@@ -167,13 +178,6 @@ class StatusEndpoint(EndpointGroup):
         try:
             async with asyncio.timeout(QUERY_TIMEOUT_S):
                 unrun = await self._backends.console.of("").count_unrun_checks(ReadOptions(consistency=Consistency.STALE))
-        except Unsupported:
-            return {
-                "external": runners
-                and msgspec.structs.replace(
-                    runners, text=f"{runners.text} The server does not support counting checks that are not being run."
-                )
-            }
         except RostraError, TimeoutError:
             unknown = verdicts.query_failed("no server returned the number of checks that are not being run")
             return {"external": unknown if runners is None else verdicts.merged(runners, unknown)}

@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.processes import NodeProcess
-from rostra.common.model.troubles import KINDS, LOST_CLUSTER, NO_SERVER, Trouble, TroubleKind, reports_troubles, troubles_in
+from rostra.common.model.troubles import KINDS, LOST_CLUSTER, NO_SERVER, Trouble, TroubleKind, troubles_in
 from rostra.common.text.durations import parse_duration
 from rostra.gateway.console.verdicts import MAX_NAMES, State, Verdict, merged, sentences_of
 
@@ -32,7 +32,6 @@ UNKNOWN_KIND: Final = TroubleKind(
 NO_LEADER_ADVICE: Final = "This node sees no cluster leader either: fix the servers row first."
 """Replaces the advice for ``NO_SERVER``. Without a leader every node reports that trouble, even the last running server."""
 _SUBJECTS: Final = tuple(dict.fromkeys(kind.subject for kind in KINDS.values()))
-_GOSSIPED: Final = {kind.subject for kind in KINDS.values() if kind.is_gossiped}
 _DURATION: Final = re.compile(r"(?<= )(?:[0-9]{1,4}[hms]){1,3}(?=[ .,;]|$)")
 """A duration in whole seconds, such as ``1m5s``."""
 
@@ -59,12 +58,7 @@ def trouble_verdicts(observed: Observations) -> dict[str, Verdict]:
     others = sorted(
         (each, member.name) for member in alive if not (has_own and member.name == observed.node) for each in troubles_in(member.tags)
     )
-    older = sum(not reports_troubles(member.tags) for member in alive)
-    note = f" Nodes of an older version, which do not report problems: {older:,}." if older else ""
-    verdicts = {
-        subject: observed.incomplete or Verdict(State.PASSING, text + (note if subject in _GOSSIPED else ""))
-        for subject, text in HEALTHY_TEXTS.items()
-    }
+    verdicts = {subject: observed.incomplete or Verdict(State.PASSING, text) for subject, text in HEALTHY_TEXTS.items()}
     return verdicts | {subject: found for subject in _SUBJECTS if (found := _subject_verdict(observed, subject, own, others))}
 
 

@@ -296,9 +296,6 @@ def certificates_verdict(found: Fields, *, sees_all: bool) -> Verdict:
         return Verdict(State(rows[0]["state"]), " ".join(texts), " ".join(advice))
     if not sees_all:
         return forbidden("node:read on all nodes")
-    if found["unreported"]:
-        text = f"Nodes of an older version, which do not report certificate expiry: {found['unreported']:,}."
-        return Verdict(State.UNKNOWN, text, "Upgrade these nodes, or check their certificate files manually.")
     return Verdict(State.PASSING, "No node has a certificate that expires soon.")
 
 

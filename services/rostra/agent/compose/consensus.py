@@ -8,7 +8,7 @@ Offers: ConsensusService, and RaftService unless the log is on etcd.
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from rostra.agent.compose.first_index import first_index_of, first_index_without_jumps
+from rostra.agent.compose.first_index import first_index_of
 from rostra.agent.context import ProcessContext, Service
 from rostra.agent.process import Role
 from rostra.common.listener.refused_peers import RefusedPeers
@@ -65,7 +65,6 @@ def _build_on_raft(process: ProcessContext, members: GossipClient) -> tuple[Cons
         was_admitted=settings.admission.is_on and not (has_cluster_file or settings.server.voters_expected),
         is_dev=settings.dev,
         first_index=first_index_of(settings),
-        first_index_without_jumps=first_index_without_jumps(settings),
         server_address=host_port(announced_host(settings, identity), settings.ports.server),
         snapshot_threshold=settings.server.raft_snapshot_threshold,
         snapshot_interval_s=settings.server.raft_snapshot_interval_s,

@@ -7,7 +7,7 @@ index, or at 1.
 
 import time
 
-from rostra.common.model.first_index import NO_BACKUP, BackupPoint, clock_index, first_index
+from rostra.common.model.first_index import NO_BACKUP, BackupPoint, first_index
 from rostra.config.settings import Settings
 
 
@@ -21,8 +21,3 @@ def first_index_of(settings: Settings, backup: BackupPoint = NO_BACKUP) -> int:
 def restores_jump(settings: Settings) -> bool:
     """Whether a restore raises the indexes above those of the backup's cluster."""
     return not settings.dev and settings.first_index != 1
-
-
-def first_index_without_jumps(settings: Settings) -> int:
-    """Returns the lowest first index for a cluster that includes a server of version 0.6, where a restore cannot jump."""
-    return clock_index(time.time()) if restores_jump(settings) else 1

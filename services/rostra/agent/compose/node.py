@@ -95,7 +95,6 @@ def _build_relay(process: ProcessContext, own: OwnProcess, members: GossipClient
         own,
         members,
         process.path,
-        process.wiring.socket,
         identity,
         has_wan=identity.server and settings.ports.serf_wan > 0,
         admits=settings.admission.issues,

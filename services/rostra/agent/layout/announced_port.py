@@ -18,9 +18,8 @@ from rostra.common.listener.closed_connections import has_open_connections
 from rostra.common.loop.beats import next_beat
 from rostra.common.model.addresses import host_port, same_host
 from rostra.common.model.lag import Lag
-from rostra.common.model.members import MemberStatus
 from rostra.common.model.processes import ProcessState
-from rostra.common.model.servers import is_server, reads_host_tags, server_address
+from rostra.common.model.servers import is_server, server_address
 from rostra.common.part import Part
 from rostra.common.role_clients.calls import response_of
 from rostra.common.rpc.health import is_only_busy
@@ -82,14 +81,10 @@ class AnnouncedPort(Part):
         """
         return self._overload
 
-    async def start(self) -> None:
-        await self._refuse_older_servers()
-
     async def run(self) -> None:
         clock = asyncio.get_running_loop().time
         started_at = clock()
         while True:
-            await self._refuse_older_servers()
             await self._follow_gossip()
             fault = await self._try_read()
             if fault and clock() - started_at >= FORWARDING_GRACE_S:
@@ -165,25 +160,6 @@ class AnnouncedPort(Part):
             return False
         member = self._engine.view.configuration.by_id.get(self._engine.view.id)
         return member is None or member.address != self._own_address
-
-    async def _refuse_older_servers(self) -> None:
-        """Raises ``RostraError`` if this server is about to move to its own host while the cluster has servers older than 0.6.
-
-        An older leader would contact it at gossip's address, and so lose a voter. A server that has already moved keeps running. Otherwise
-        one older server that joins gossip would stop all such servers.
-        """
-        if not self._is_moving():
-            return
-        try:
-            members, _ = await self._gossip.list_members(timeout_s=RESPONSE_TIMEOUT_S)
-        except RostraError:
-            return
-        servers = [each for each in members if is_server(each.tags, self._identity.datacenter) and each.status is not MemberStatus.LEFT]
-        if older := [each.name for each in servers if not reads_host_tags(each.tags)]:
-            raise RostraError(
-                f"-advertise {self._host}: servers before version 0.6 look for consensus at the address of gossip, "
-                f"{self._identity.address}. First upgrade or remove {', '.join(older)}"
-            )
 
     def _refuse_missing_advertise(self, fault: str) -> None:
         """Raises ``RostraError`` if the server can never join a cluster, because it lacks ``-advertise``.

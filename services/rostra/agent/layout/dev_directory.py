@@ -13,7 +13,6 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from rostra.agent.directory import DataDirectory
-from rostra.common.files.locks import Taken, lock_file
 from rostra.config import Settings
 from rostra.config.layouts.dev_node import ACL_MARKER
 from rostra.errors import RostraError
@@ -89,8 +88,7 @@ def _empty_if_unused(path: Path, descriptor: int) -> bool:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         if not os.path.samestat(os.fstat(descriptor), path.lstat()):
             return False
-        os.close(lock_file(path / "node.lock"))  # processes of version 0.8 lock this file instead
-    except BlockingIOError, Taken:
+    except BlockingIOError:
         return False
     for entry in path.iterdir():
         if entry.is_dir() and not entry.is_symlink():

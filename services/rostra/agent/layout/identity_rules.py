@@ -57,8 +57,6 @@ class NodeFacts(Struct, frozen=True):
     """The last known Unix time at which gossip still reported ``cluster``."""
     writer_id: str = ""
     """The ID of the process that stored these facts, which was the last to use the directory."""
-    takes_log_id: bool = False
-    """Whether gossip adopts the node ID from the Raft log, as it does since version 0.12."""
 
 
 class AddressKind(enum.Enum):
@@ -133,7 +131,7 @@ def with_log_node_id(setup: ProcessSetup, known: NodeFacts | None, reported: Nod
 
     Raft identifies a server by its ID, so the process keeps it, and gossip adopts it from the process's report.
     """
-    if known is None or not (known.has_log and reported.takes_log_id) or compare_nodes(setup, known, reported) is not Relation.NEW_ID:
+    if known is None or not known.has_log or compare_nodes(setup, known, reported) is not Relation.NEW_ID:
         return reported
     return replace(reported, identity=replace(reported.identity, id=setup.configured.get("node_id", known.identity.id)))
 
@@ -177,8 +175,7 @@ def decide_while_running(
         case Relation.SAME:
             follows = True
         case Relation.NEW_ID:
-            is_final = (reported.identity.id == log_id and setup.gossip is not AddressKind.NAME) or wrong_for_s >= STALE_NAME_S
-            follows = is_final and (reported.takes_log_id or not known.identity.server)
+            follows = (reported.identity.id == log_id and setup.gossip is not AddressKind.NAME) or wrong_for_s >= STALE_NAME_S
         case Relation.OTHER_CLUSTER:
             follows = decide_at_start(setup, known, reported, wrong_for_s, evidence) is Decision.ACCEPT
         case Relation.OTHER_NODE:
@@ -211,7 +208,7 @@ def may_have_predecessor(last: NodeFacts | None, reported: NodeFacts, *, was_ref
 def has_older_log(last: NodeFacts | None, running_ids: Collection[str]) -> bool:
     """Whether a refused process has a Raft log that was not copied from a running process, and so may lack acknowledged writes.
 
-    Version 0.10 stored no ``writer_id``, so its logs never count as older.
+    Facts that were stored without a ``writer_id`` never count as older.
     """
     return last is not None and last.has_log and last.writer_id not in ("", *running_ids)
 

@@ -38,10 +38,10 @@ from rostra.common.rpc.health import is_serving
 from rostra.common.rpc.targets import UNIX, host_name
 from rostra.config import Loaded, Settings
 from rostra.config.roles import WITHOUT_LISTENER
-from rostra.errors import Conflict, PermissionDenied, RostraError, Unavailable, Unsupported
+from rostra.errors import Conflict, PermissionDenied, RostraError, TooOld, Unavailable, Unsupported
 from rostra.v1.processes_pb2 import GetListRequest, GetListResponse, NodeProcess
 from rostra.v1.processes_pb2_grpc import ProcessServiceStub
-from rostra.version import VERSION, version_order
+from rostra.version import VERSION, is_too_old, too_old_message
 lazy from rostra.agent.admission.catch_up import CatchUp
 
 log = logging.getLogger("rostra.agent")
@@ -122,6 +122,8 @@ class IdentitySearch:
                 self._wiring.reconnect("gossip")
                 await asyncio.sleep(RESPONSE_TIMEOUT_S)
                 continue
+            except TooOld:
+                raise
             except RostraError as error:
                 self._has_missed_gossip = True
                 self._free_timer.reset()
@@ -155,8 +157,9 @@ class IdentitySearch:
         except Unsupported:  # the name leads to another role
             self._wiring.reconnect("gossip")
             raise
-        reported = NodeFacts(status.identity, cluster=status.pinned_cluster, joined_cluster=status.joined_cluster, seen_at_s=time.time())
-        return replace(reported, takes_log_id=version_order(status.build) >= version_order("0.12"))
+        if is_too_old(status.build):
+            raise TooOld(too_old_message("the gossip process", status.build))
+        return NodeFacts(status.identity, cluster=status.pinned_cluster, joined_cluster=status.joined_cluster, seen_at_s=time.time())
 
     async def fetch_and_decide(self) -> tuple[NodeFacts, Decision]:
         """Returns gossip's facts, and the decision on them. Raises ``RostraError`` if it does not respond, or its name may be stale."""
@@ -186,11 +189,11 @@ class IdentitySearch:
         )
 
     async def _list_processes(self) -> GetListResponse | None:
-        """Returns gossip's process list, or None if gossip is older than 0.11 or does not accept this process as part of its node."""
+        """Returns gossip's process list, or None if gossip does not accept this process as part of its node."""
         stub = ProcessServiceStub(self._wiring.unaddressed("gossip"))
         try:
             listed: GetListResponse = await response_of(stub.GetList(GetListRequest(), timeout=RESPONSE_TIMEOUT_S))
-        except Unsupported, PermissionDenied:
+        except PermissionDenied:
             return None
         return listed
 

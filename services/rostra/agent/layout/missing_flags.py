@@ -98,8 +98,8 @@ class MissingFlags(Part):
     def _cannot_work(self, role: str, processes: Sequence[NodeProcess]) -> bool:
         """Whether this process must exit because it cannot reach ``role``.
 
-        Only a catalog without consensus is entirely useless. Other processes work in part, and deployments of version 0.5 may rely on that.
-        They therefore exit only on a server whose consensus has its own host, which that version did not support.
+        Only a catalog without consensus is entirely useless. Other processes work in part, so they exit only on a server whose consensus
+        has its own host.
         """
         run = self._process.settings.roles.run
         if role == "consensus":

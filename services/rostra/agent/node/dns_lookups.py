@@ -10,7 +10,7 @@ from rostra.v1.processes_pb2 import ProcessOrder
 
 
 class NodeLookups(DnsLookups):
-    """Sends lookups to the node's DNS processes. Falls back to ``own`` if there are none, or if none supports it (an older version)."""
+    """Sends lookups to the node's DNS processes. Falls back to ``own`` if there are none, or if none has a result."""
 
     def __init__(self, node: Node, own: DnsLookups) -> None:
         self._node = node

@@ -19,7 +19,6 @@ POLL_INTERVAL_S: Final = 5.0
 """Shortest time between two reads of the member list."""
 MIN_HEALTHY_S: Final = 10.0
 """How long a server must appear healthy. Its own tag takes time to arrive, and clients take time to reconnect after an outage."""
-_VERSIONS_WITHOUT_TAG: Final = ("0.1.", "0.2.", "0.3.", "0.4.", "0.5.")
 
 
 class Isolation:
@@ -52,4 +51,4 @@ class Isolation:
 
 
 def _is_healthy(tags: Mapping[str, str]) -> bool:
-    return not (reaches_no_server(tags) or down_roles(tags) or tags.get("build", "").startswith(_VERSIONS_WITHOUT_TAG))
+    return not (reaches_no_server(tags) or down_roles(tags))

@@ -22,7 +22,7 @@ from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.processes import ProcessState
 from rostra.common.part import Part
 from rostra.common.rpc.status import error_from_rpc, require_decoded
-from rostra.errors import Conflict, PermissionDenied, RostraError, Timeout, Unsupported
+from rostra.errors import Conflict, PermissionDenied, RostraError, Timeout
 from rostra.v1.processes_pb2 import NodeProcess, ProcessOrder, ReportRequest, ReportResponse
 from rostra.v1.processes_pb2_grpc import ProcessServiceStub
 
@@ -102,7 +102,7 @@ class Link(Part):
                 call.cancel()
             if self._is_stopping:
                 return
-            is_refused = isinstance(failure, PermissionDenied | Unsupported)
+            is_refused = isinstance(failure, PermissionDenied)
             if is_refused and type(failure) is not type(self._failure):
                 log.warning("this process cannot receive node-wide commands", extra={"reason": unreachable_reason(failure)})
             if self._failure is None:
@@ -158,8 +158,6 @@ class Link(Part):
 
 def unreachable_reason(failure: RostraError) -> str:
     """Explains a failed call of ProcessService."""
-    if isinstance(failure, Unsupported):
-        return "gossip does not support this request: upgrade the gossip process"
     if isinstance(failure, PermissionDenied):
         return "gossip rejected the certificate of this process: the node's certificate is required"
     return "gossip is not responding"
@@ -168,7 +166,7 @@ def unreachable_reason(failure: RostraError) -> str:
 def _with_unknown_state(listed: NodeProcess, failure: RostraError) -> NodeProcess:
     process = NodeProcess()
     process.CopyFrom(listed)
-    if "gossip" in process.roles and not isinstance(failure, PermissionDenied | Unsupported):
+    if "gossip" in process.roles and not isinstance(failure, PermissionDenied):
         process.state, process.reason = ProcessState.DOWN.value, "it is not responding"
     else:
         process.state, process.reason = ProcessState.UNKNOWN.value, unreachable_reason(failure)

@@ -27,7 +27,6 @@ from pathlib import Path
 from typing import Any, Final
 
 import msgspec
-from grpc import aio
 
 from rostra.agent.departure import LEAVE_TIMEOUT_S
 from rostra.agent.housekeeping import next_round
@@ -55,9 +54,7 @@ from rostra.common.model.processes import (
 )
 from rostra.common.model.troubles import KINDS, NO_SERVER, TROUBLE_TAG, Trouble, trouble_tag
 from rostra.common.part import Part
-from rostra.common.role_clients.calls import response_of
 from rostra.common.role_clients.gossip import LAN, WAN, GossipClient
-from rostra.common.rpc.health import is_serving
 from rostra.common.system import boot_id
 from rostra.common.telemetry import troubles
 from rostra.config.roles import CLIENT_ROLES, SERVER_ROLES, WITHOUT_LISTENER
@@ -66,6 +63,7 @@ from rostra.errors import BadRequest, Conflict, RostraError
 from rostra.v1 import processes_pb2_grpc
 from rostra.v1.agent_pb2 import SetTokenRequest
 from rostra.v1.processes_pb2 import GetListRequest, GetListResponse, NodeProcess, OrderOutcome, RelayRequest, RelayResponse, ReportResponse
+from rostra.version import is_too_old, too_old_message
 
 log = logging.getLogger("rostra.agent")
 
@@ -73,7 +71,7 @@ FILE: Final = "roles.json"
 HOSTS_KEY: Final = "hosts"
 BOOT_PREFIX: Final = "boot:"
 ADDRESS_PREFIX: Final = "at:"
-"""The boot ID and gossip's address are stored as keys with these prefixes, because version 0.10 would reject a string value."""
+"""The boot ID and gossip's address are stored as keys with these prefixes."""
 FORGOTTEN_KEY: Final = "forgotten"
 """A key that means that gossip started without the file, and does not know yet whether the node has had a local role."""
 TICK_INTERVAL_S: Final = 1.0
@@ -141,7 +139,7 @@ class _Order:
 class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
     """Implements ProcessService, and runs the loops that update the gossip tags and the file.
 
-    ``channel_to`` returns a channel to the socket at a path. ``admits`` is true if the node's catalog has an admission port.
+    ``admits`` is true if the node's catalog has an admission port.
     """
 
     name = "relay"
@@ -151,7 +149,6 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         own: OwnProcess,
         gossip: GossipClient,
         directory: Path | None,
-        channel_to: Callable[[Path], aio.Channel],
         identity: Identity,
         *,
         has_wan: bool = False,
@@ -176,7 +173,6 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         self._isolation = Isolation(gossip, identity.name, identity.datacenter)
         """Decides when to announce that this node cannot reach any server."""
         self._directory = directory
-        self._channel_to = channel_to
         self._external_roles = [role for role in (ALL_ROLES if identity.server else CLIENT_ROLES) if role not in own.roles]
         """The roles that this kind of node can have, but that do not run in this process."""
         self._stored = _read(directory / FILE) if directory is not None else {}
@@ -309,7 +305,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         if process.id in self._streams:
             self._streams[process.id].send(ReportResponse(order_id=order_id, order=order.request.order))
         else:
-            order.add_outcome(process.id, OrderOutcome(error=process.reason or "it does not accept node-wide commands: upgrade it"))
+            order.add_outcome(process.id, OrderOutcome(error=process.reason))
 
     async def _execute_locally(self, order: _Order) -> None:
         async with contextlib.aclosing(self._own.outcomes(order.request.order)) as outcomes:
@@ -356,6 +352,10 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
 
     def _refusal(self, process: NodeProcess) -> str:
         """Returns why the process is refused, or an empty string if it is admitted. A duplicate is also reported as a trouble."""
+        if is_too_old(process.version):
+            text = too_old_message(f"the {process.roles[0]} process on {process.host}", process.version)
+            log.warning("refusing a process", extra={"reason": text})
+            return text
         for holder in self._roster.processes:
             roles = ", ".join(sorted(SOLE_ROLES.intersection(process.roles, holder.roles)))
             if roles and holder.id != process.id and holder.id in (self._own.id, *self._streams):
@@ -513,15 +513,13 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         return self._directory is None or expected == self._stored
 
     async def _keep_probing(self) -> None:
-        """Periodically probes the sockets of roles that have not reported.
-
-        This finds processes of version 0.2, which never report, and dead processes that have left their socket behind.
-        """
+        """Periodically looks for roles that have not reported, but have left their socket behind."""
         while True:
             await next_beat(PROBE_INTERVAL_S)
             if self._directory is not None:
-                sockets = {role: self._directory / f"{role}.sock" for role in self._external_roles if not self._roster.is_reported(role)}
-                await asyncio.gather(*(self._probe(role, path) for role, path in sockets.items()))
+                for role in self._external_roles:
+                    if not self._roster.is_reported(role) and await on_disk((self._directory / f"{role}.sock").is_socket):
+                        self._roster.expect(role)
                 await self._check_former_local(self._directory)
 
     async def _check_former_local(self, directory: Path) -> None:
@@ -534,16 +532,6 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                 self._roster.expect("local")
             self._has_services, self._must_recall_local = None, False
             self._must_store.set()
-
-    async def _probe(self, role: str, path: Path) -> None:
-        if not await on_disk(path.is_socket):
-            return
-        try:
-            await response_of(is_serving(self._channel_to(path), timeout_s=PROBE_INTERVAL_S))
-        except RostraError:
-            self._roster.expect(role)
-        else:
-            self._roster.report_older(role, f"unix:{path}")
 
 
 def _time_out(order: _Order) -> None:

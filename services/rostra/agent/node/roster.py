@@ -130,8 +130,8 @@ class Roster:
         return bool(states) and states <= {ProcessState.DOWN.value, ProcessState.STOPPED.value}
 
     def is_reported(self, role: str) -> bool:
-        """Whether a running process with this role sends its own reports."""
-        return any(role in entry.process.roles and entry.is_up and entry.process.version for entry in self._entries.values())
+        """Whether a running process with this role reports."""
+        return any(role in entry.process.roles and entry.is_up for entry in self._entries.values())
 
     def expect(self, role: str, *, is_down: bool = False) -> None:
         """Adds a placeholder for the role, unless a listed process has it."""
@@ -140,12 +140,6 @@ class Roster:
             reason = "it has not reported since gossip started"
             self._entries[role] = _Entry(NodeProcess(id=role, name=role, roles=[role], state=state.value, reason=reason))
             self.version += 1
-
-    def report_older(self, role: str, address: str) -> None:
-        """Lists a process of an older version, which responds at the role's socket but sends no reports."""
-        if not self.is_reported(role):
-            self._entries.pop(role, None)
-            self.report(NodeProcess(id=role, roles=[role], state=ProcessState.RUNNING.value, address=address, has_started=True))
 
     def report(self, described: NodeProcess) -> None:
         """Adds or updates a running process. A new process replaces a dead one with its roles. Raises ``Busy`` if the list is full."""

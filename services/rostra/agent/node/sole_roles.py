@@ -13,7 +13,7 @@ from grpc import aio
 
 from rostra.common.model.processes import ProcessState
 from rostra.common.role_clients.calls import response_of
-from rostra.errors import Conflict, PermissionDenied, RostraError, Unsupported
+from rostra.errors import Conflict, PermissionDenied, RostraError
 from rostra.v1.processes_pb2 import NodeProcess, ReportRequest
 from rostra.v1.processes_pb2_grpc import ProcessServiceStub
 lazy from rostra.agent.context import ProcessContext
@@ -36,7 +36,7 @@ async def require_role(gossip: aio.Channel, process: NodeProcess) -> None:
     """
     process.state = ProcessState.STOPPED.value
     call = ProcessServiceStub(gossip).Report(iter([ReportRequest(process=process)]), timeout=CONNECT_TIMEOUT_S, wait_for_ready=True)
-    with suppress(PermissionDenied, Unsupported):  # gossip does not list this process
+    with suppress(PermissionDenied):  # gossip does not list this process
         await response_of(call.read())
 
 

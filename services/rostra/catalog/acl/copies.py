@@ -10,28 +10,13 @@ from typing import Final
 from msgspec.structs import replace
 
 from rostra.catalog.store.access_tables import AccessTables, access_key, kind_of
-from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, AccessKind, Copied, Policy, RemoveAccess, SetAccess, Token
+from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, AccessKind, Copied, RemoveAccess, SetAccess
 from rostra.errors import Conflict
 
 REPLICATED_KINDS: Final = (AccessKind.POLICY, AccessKind.ROLE, AccessKind.TOKEN)
 """The replicated kinds, in the order in which they are written. Each may refer to the earlier ones."""
 BUILT_IN: Final = frozenset({MANAGEMENT_POLICY, ANONYMOUS_TOKEN})
 """The IDs of the built-in records. The read-only policy has the same ID as the anonymous token."""
-
-
-def for_level_4(record: Copied) -> Copied:
-    """Returns the record in a form that servers of version 0.4 (command level 4) can store."""
-    return replace(record, account="") if isinstance(record, Token) else record
-
-
-def for_level_2(record: Copied) -> Copied:
-    """Returns the record in a form that servers of version 0.2 (command level 2) can store, with the same permissions.
-
-    A copy that they refused would block all later changes, including the removal of a token.
-    """
-    if isinstance(record, Policy):
-        return replace(record, name=record.name.replace("/", "_"))
-    return replace(record, name="", account="") if isinstance(record, Token) else record
 
 
 def to_write(tables: AccessTables, received: Iterable[Copied], primary: str) -> Iterator[SetAccess]:

@@ -7,7 +7,7 @@ proof decides whether the copies are stale, so staleness is detected whatever it
 from typing import Final
 
 PROOF_VALIDITY_S: Final = 20.0
-"""How long a proof stays valid. A primary datacenter of version 0.4 sends one every 10 s, and an election on either side may delay it."""
+"""How long a proof stays valid. An election on either side may delay the next one."""
 FIRST_PROOF_GRACE_S: Final = 5.0
 """How long a server that has just started may be without a proof, so that a normal start reports no problem."""
 

@@ -9,8 +9,10 @@ import logging
 import time
 import uuid
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Final
 
+from rostra.catalog.acl import read_only
 from rostra.catalog.acl.expired_tokens import RemovalDate
 from rostra.catalog.acl.first_token import check_first_token, is_bootstrapped, next_first_token, require_reset_file
 from rostra.catalog.authorization.access_control import AccessSettings
@@ -87,6 +89,8 @@ class AccessLeader:
             while True:
                 wake.clear()
                 sleep_s = await self._step() if self._leadership.current.is_leader else MAX_SLEEP_S
+                if not await self._store_read_only_policy():
+                    sleep_s = RETRY_DELAY_S
                 try:
                     async with asyncio.timeout(sleep_s):
                         await wake.wait()
@@ -115,6 +119,15 @@ class AccessLeader:
         if not tokens.next_expiration_ns:
             return MAX_SLEEP_S
         return min(max((tokens.next_expiration_ns - date_ns) / 1e9, RETRY_DELAY_S), EXPIRY_POLL_INTERVAL_S)
+
+    async def _store_read_only_policy(self) -> bool:
+        """Stores the policy if it is missing, and returns whether it is there. Followers do so too, because a leader of 0.12 does not."""
+        with suppress(RostraError):  # for example, another server was faster
+            if read_only.is_missing(self._driver.state.store.access):
+                await self._reads.wait_until_fresh(Consistency.DEFAULT)
+            if read_only.is_missing(self._driver.state.store.access):
+                await self._writes.write(SetAccess(read_only.POLICY, create=True))
+        return not read_only.is_missing(self._driver.state.store.access)
 
     async def _remove(self, accessor_ids: Sequence[str], term: int) -> None:
         """Removes the tokens one by one. ``ExpireTokens`` is not used, because it decides by the log's time, which may be ahead."""

@@ -5,14 +5,13 @@ from collections.abc import Callable, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.catalog.acl import read_only
 from rostra.catalog.authorization.access_reads import with_link_names
 from rostra.catalog.store.access_tables import AccessTable, AccessTables
 from rostra.common.access.identities import SERVICE
 from rostra.common.filters import compile_filter
 from rostra.common.filters.access import ACCESS
 from rostra.common.loop.time_slices import start_request
-from rostra.common.model.access import AccessKind, AccessRecord, BindingRule, Link, Policy, Role, Token
+from rostra.common.model.access import AccessKind, AccessRecord, BindingRule, Link, Role, Token
 from rostra.common.model.proto_access import access_record_to_proto
 from rostra.common.rpc.pages import CHUNK, RAISED_BYTES, Page, entries_after
 from rostra.errors import BadRequest
@@ -72,7 +71,6 @@ async def list_page(
     limited to one page.
     """
     table: AccessTable[AccessRecord] = tables.by_kind[kind]
-    built_in = read_only.unstored(tables) if kind is AccessKind.POLICY else None
 
     def listed(stored: AccessRecord) -> acl_pb2.AclRecord | None:
         if not predicate(record := redact(with_link_names(tables, stored))):
@@ -81,16 +79,8 @@ async def list_page(
 
     records: list[acl_pb2.AclRecord] = []
     page = Page(paged=paged, max_bytes=RAISED_BYTES)
-    await page.fill(records, entries_after(lambda key: _records_after(table, key, built_in), after), listed, await start_request())
+    await page.fill(records, entries_after(lambda key: table.after(key, CHUNK), after), listed, await start_request())
     return records, page.next
-
-
-def _records_after(table: AccessTable[AccessRecord], after: str, built_in: Policy | None) -> Sequence[tuple[str, AccessRecord]]:
-    """Returns the next chunk of records after the key. ``built_in`` is merged in, because it is not stored in the table."""
-    chunk = table.after(after, CHUNK)
-    if built_in is None or built_in.id <= after:
-        return chunk
-    return sorted([*chunk, (built_in.id, built_in)], key=lambda item: item[0])[:CHUNK]
 
 
 def _links_to(links: Sequence[Link], record_id: str) -> bool:

@@ -12,7 +12,6 @@ from typing import Any, Final
 
 from rostra.catalog.acl.copies import REPLICATED_KINDS
 from rostra.catalog.authorization.access_control import ReplicaSettings
-from rostra.catalog.core.request_ids import derived_accessor_id
 from rostra.catalog.federation.datacenters import CallKind, Stub, UnaryMethod
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import FreshReads
@@ -48,7 +47,8 @@ class PrimaryWrites:
             raise Conflict(f"{self._datacenters.own} is not the primary datacenter: its configured primary is {settings.primary}")
         if not await self._belongs_to_primary(request, settings):
             return None
-        forwarded = as_forwarded(request)
+        forwarded = type(request)()
+        forwarded.CopyFrom(request)
         forwarded.header.datacenter, forwarded.header.secondary = settings.primary, self._datacenters.own
         response = await self._datacenters.forward(method, forwarded, settings.primary, timeout_s, CallKind.WRITE)
         with contextlib.suppress(TimeoutError):
@@ -121,20 +121,6 @@ class PrimaryWrites:
         assert isinstance(written, Policy | Role | Token), "no other records are forwarded"
         copy = self._tables.by_kind[kind_of(written)].get(access_key(written))
         return copy is not None and change_hash(copy) == change_hash(written)
-
-
-def as_forwarded(request: Any) -> Any:
-    """Returns a copy of the request for another datacenter.
-
-    A bootstrap or login gets a derived request ID, which is the same for each attempt. With the caller's own ID, a server of version 0.2
-    would return any token that this ID has created.
-    """
-    forwarded = type(request)()
-    forwarded.CopyFrom(request)
-    if (request_id := request.header.request_id) and isinstance(request, acl_pb2.BootstrapAclRequest | acl_pb2.LoginAclRequest):
-        credentials = (request.auth_method, request.bearer_token) if isinstance(request, acl_pb2.LoginAclRequest) else ()
-        forwarded.header.request_id = derived_accessor_id(request_id, "forwarded", *credentials).bytes
-    return forwarded
 
 
 def in_primary(stub: Stub) -> Callable[[UnaryMethod], UnaryMethod]:

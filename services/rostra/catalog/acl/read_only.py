@@ -1,13 +1,9 @@
-"""The built-in policy ``builtin/global-read-only``. The module performs no I/O.
-
-Version 0.2 cannot handle its name, so storing it raises the cluster's command level, and makes a downgrade to that version impossible. The
-policy is therefore always shown, but stored only once a write needs it.
-"""
+"""The built-in policy ``builtin/global-read-only``. The module performs no I/O."""
 
 from typing import Final
 
 from rostra.catalog.store.access_tables import AccessTables
-from rostra.common.model.access import MANAGEMENT_POLICY, READ_ONLY_POLICY, AccessRecord, BindingRule, Policy, Role, Token
+from rostra.common.model.access import MANAGEMENT_POLICY, READ_ONLY_POLICY, Policy
 from rostra.errors import BadRequest
 
 PREFIX: Final = "builtin/"
@@ -27,32 +23,12 @@ service_prefix "" {
 }
 session_prefix "" { policy = "read" }
 """
+POLICY: Final = Policy(READ_ONLY_POLICY, NAME, "Grants every right to read", RULES)
 
 
-def unstored(tables: AccessTables) -> Policy | None:
-    """Returns the policy if it is shown but not stored yet, and otherwise None. It has the management policy's creation index."""
-    first = tables.policies.get(MANAGEMENT_POLICY)
-    if first is None or READ_ONLY_POLICY in tables.policies:
-        return None
-    return Policy(READ_ONLY_POLICY, NAME, "Grants every right to read", RULES, (), first.create_index, first.create_index)
-
-
-def is_referenced(policy_id: str, name: str) -> bool:
-    """Whether this ID or name refers to the policy. If both are given, the ID decides."""
-    return policy_id == READ_ONLY_POLICY if policy_id else name.lower() == NAME
-
-
-def is_needed_by(record: AccessRecord) -> bool:
-    """Whether the policy must be stored before this record is."""
-    match record:
-        case Policy():
-            return record.id == READ_ONLY_POLICY
-        case Role() | Token():
-            return any(is_referenced(link.id, link.name) for link in record.policies)
-        case BindingRule():
-            return record.bind_type == "policy" and record.bind_name.lower().startswith(PREFIX)
-        case _:
-            return False
+def is_missing(tables: AccessTables) -> bool:
+    """Whether ACLs are set up, but the policy is not stored."""
+    return MANAGEMENT_POLICY in tables.policies and READ_ONLY_POLICY not in tables.policies
 
 
 def check_policy(tables: AccessTables, policy: Policy) -> None:
@@ -60,7 +36,8 @@ def check_policy(tables: AccessTables, policy: Policy) -> None:
     if policy.id != READ_ONLY_POLICY:
         if policy.name.lower().startswith(PREFIX):
             raise BadRequest(f'Invalid Policy: names that start with "{PREFIX}" are reserved', field="Name")
-    elif old := tables.policies.get(READ_ONLY_POLICY) or unstored(tables):
+    else:
+        old = tables.policies.get(READ_ONLY_POLICY) or POLICY
         for field, is_changed in (("Rules", policy.rules != old.rules), ("Datacenters", policy.datacenters != old.datacenters)):
             if is_changed:
                 raise BadRequest(f"Changing the {field} of the {NAME} policy is not permitted", field=field)

@@ -12,8 +12,8 @@ import contextlib
 import logging
 import random
 import time
-from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
-from contextlib import aclosing, suppress
+from collections.abc import AsyncGenerator, Callable, Iterable
+from contextlib import aclosing
 from functools import cached_property
 from typing import Any, Final
 
@@ -21,20 +21,20 @@ from grpc import aio
 from msgspec.structs import replace
 
 from rostra.catalog import metrics
-from rostra.catalog.acl.copies import REPLICATED_KINDS, for_level_2, for_level_4, missing, to_remove, to_write
+from rostra.catalog.acl.copies import REPLICATED_KINDS, missing, to_remove, to_write
 from rostra.catalog.acl.copy_age import CopyAge
 from rostra.catalog.authorization.access_control import ReplicaSettings
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.store.access_tables import access_key, kind_of
 from rostra.common.loop.back_off import BackOff
 from rostra.common.loop.until_first_ends import run_until_first_ends
-from rostra.common.model.access import AccessCommand, AccessKind, Copied, Replication
+from rostra.common.model.access import AccessCommand, AccessKind, Replication
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.access_replication import AccessChanges, AccessReplicationClient, changes_from_proto
 from rostra.common.role_clients.streams import milliseconds
 from rostra.common.rpc.caller import acting_for
 from rostra.common.telemetry import troubles
-from rostra.errors import RostraError, Unavailable, Unsupported
+from rostra.errors import RostraError, Unavailable
 from rostra.v1 import acl_replication_pb2, common_pb2
 from rostra.v1.acl_replication_pb2_grpc import AclReplicationServiceStub
 from rostra.version import COMMAND_LEVEL
@@ -96,8 +96,7 @@ class AccessReplica:
         if self._leader.is_here:  # this server has become the leader since the request was sent
             return
         if reported.last_success_ns:
-            age_s = reported.success_age_ms / 1000 or (self._clock_ns() - reported.last_success_ns) / 1e9  # version 0.4 sends only the date
-            self._age.record_proof(_now() - max(0.0, age_s))
+            self._age.record_proof(_now() - reported.success_age_ms / 1000)
             self._status = replace(self._status, index=reported.index, last_success_ns=reported.last_success_ns)
         if reported.error:
             self._age.record_failure(_now())
@@ -144,15 +143,6 @@ class AccessReplica:
         self._back_off.reset()
         self._update_trouble()
 
-    async def _store(self, records: Sequence[Copied], term: int) -> None:
-        """Stores the records, without the fields that an older server in this datacenter does not know. The next leader copies those. A
-        *level* is a version of the log's commands; each attempt uses an older one."""
-        access, primary = self._driver.state.store.access, self._settings.primary
-        for form in (records, map(for_level_4, records)):
-            with suppress(Unsupported):
-                return await self._write(to_write(access, form, primary), term)
-        return await self._write(to_write(access, map(for_level_2, records), primary), term)
-
     async def _copy(self, term: int) -> None:
         """Replicates until this server stops leading in this term, or a backup is restored here. Raises any error that prevents it."""
         await self._reads.wait_until_fresh(Consistency.DEFAULT)
@@ -165,7 +155,7 @@ class AccessReplica:
         async with aclosing(self._datacenters.forward_stream(_watch, settings.primary, request)) as responses:
             while self._leadership.current.is_leader and self._leadership.current.term == term and self._driver.state.store is store:
                 changes = await self._next(responses)
-                await self._store(changes.records, term)
+                await self._write(to_write(store.access, changes.records, settings.primary), term)
                 removed += changes.removed
                 if keys is not None:
                     for record in changes.records:
@@ -176,7 +166,6 @@ class AccessReplica:
                     removed, keys = missing(store.access, keys, tokens=settings.copies_tokens), None
                 await self._write(to_remove(store.access, removed), term)
                 removed = []
-                # a server of version 0.4 also reports a complete round while it has no leader
                 if self._datacenters.is_confirmed(settings.primary):
                     self._on_confirmed(changes.index)
                 elif self._age.is_stale(_now()):

@@ -12,7 +12,7 @@ import logging
 import time
 import uuid
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import nullcontext, suppress
+from contextlib import nullcontext
 from functools import partial
 from typing import Any, Final
 
@@ -20,11 +20,10 @@ from grpc import aio
 from msgspec.structs import asdict, replace
 
 from rostra.catalog.acl import read_only
-from rostra.catalog.acl.copies import for_level_4
 from rostra.catalog.acl.first_token import REPEAT_WINDOW_NS, bootstrapped_token, check_secret
 from rostra.catalog.acl.leader import AccessLeader
 from rostra.catalog.acl.lists import Filters, list_page
-from rostra.catalog.acl.primary import PrimaryWrites, as_forwarded, in_primary
+from rostra.catalog.acl.primary import PrimaryWrites, in_primary
 from rostra.catalog.acl.writes import AccessWriter, describe_login
 from rostra.catalog.admission.admissions import Admissions
 from rostra.catalog.admission.link_policies import refuse_widening
@@ -81,7 +80,7 @@ from rostra.common.role_clients.calls import response_of
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.pages import RAISED_BYTES, NamedPage
-from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied, Unsupported
+from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied
 from rostra.v1 import acl_pb2, acl_pb2_grpc, common_pb2
 lazy from rostra.catalog.acl.logins.service import Logins
 
@@ -130,7 +129,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
             raise PermissionDenied(NOT_FOUND)
         return found
 
-    @in_any_datacenter(acl_pb2_grpc.AclServiceStub, as_forwarded)
+    @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
     @in_primary(acl_pb2_grpc.AclServiceStub)
     async def BootstrapAcl(self, request: acl_pb2.BootstrapAclRequest, context: Any) -> acl_pb2.BootstrapAclResponse:
         return acl_pb2.BootstrapAclResponse(token=await self._bootstrap("BootstrapAcl", request, ""))
@@ -171,10 +170,6 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         # A write must not widen the permissions of another cluster that reads this one.
         if self._members is not None:
             await refuse_widening(self._tables, record, self._clock_ns())
-        # The built-in read-only policy is stored only once a write needs it, because storing it prevents a downgrade to version 0.2.
-        if read_only.is_needed_by(record) and (built_in := read_only.unstored(self._tables)):
-            with suppress(Conflict):  # another request has stored it
-                await self._commands.write(SetAccess(built_in, create=True), timeout_s=timeout_s(request.header))
         command = self._writer(_new_id(request.header)).command(record, create=request.create, ttl_ns=request.expiration_ttl_ns)
         written = await self._write(command, request.header)
         return acl_pb2.SetAclRecordResponse(record=access_record_to_proto(written), warnings=warnings)
@@ -269,8 +264,6 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         kind = access_kind_from_proto(request.kind)
         meta, caller = await self._wait(request.options, request.header)
         record = find_record(self._tables, kind, request.id, request.name)
-        if record is None and kind is AccessKind.POLICY and read_only.is_referenced(request.id, request.name):
-            record = read_only.unstored(self._tables)
         if record is None or self._has_expired(record):
             raise NotFound(NOT_FOUND)
         response = acl_pb2.GetAclRecordResponse(record=access_record_to_proto(_visible(record, caller)), meta=meta)
@@ -297,7 +290,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         )
         return acl_pb2.ListAclRecordsResponse(records=records, meta=meta, next=next_page)
 
-    @in_any_datacenter(acl_pb2_grpc.AclServiceStub, as_forwarded)
+    @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
     async def LoginAcl(self, request: acl_pb2.LoginAclRequest, context: Any) -> acl_pb2.LoginAclResponse:
         await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))
         method, links = await self._logins.verify(request.auth_method, request.bearer_token, _address_of(context))
@@ -417,7 +410,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
             return token
 
         await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
-        if header.request_id in self._state.results:  # a leader of version 0.2 would return any token that this ID has created
+        if header.request_id in self._state.results:
             return await respond(is_repeated=True)
         return await self._leader.run_on_leader(partial(respond, is_repeated=False), call_leader, timeout_s(header))
 
@@ -440,13 +433,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
 
     async def _propose(self, command: AccessCommand, header: common_pb2.RequestHeader) -> int:
         with self._audit.record(command, header.request_id) as recording:
-            try:
-                index = await self._commands.write(command, request_id=header.request_id, timeout_s=timeout_s(header))
-            except Unsupported:  # people must be able to log in during an upgrade, so the token is stored in the format of older servers
-                if not (isinstance(command, SetAccess) and isinstance(command.record, Token) and command.record.account):
-                    raise
-                older = SetAccess(for_level_4(command.record), command.create)
-                index = await self._commands.write(older, request_id=header.request_id, timeout_s=timeout_s(header))
+            index = await self._commands.write(command, request_id=header.request_id, timeout_s=timeout_s(header))
             recording.outcome = CommandOutcome(index)
         return index
 

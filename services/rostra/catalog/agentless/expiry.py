@@ -98,7 +98,7 @@ class VirtualExpiry:
         self._write(store, key[0], ids, command, term, partial(_log_expiry, check, self._presence))
 
     def _sweep_node(self, store: Store, node: str, term: int) -> None:
-        """Removes the node if it is empty. Otherwise assigns an ID if it has none, as with nodes stored by version 0.7."""
+        """Removes the node if it is empty. Otherwise assigns an ID if it has none, as in old stored data."""
         usage, stored = store.virtual.nodes.get(node), store.nodes.get(node)
         if usage is None or stored is None:
             return

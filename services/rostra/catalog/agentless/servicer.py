@@ -115,7 +115,6 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
 
     async def _dispatch_on_leader(self, method: str, kind: str, request: Any, response_type: Any, attempt_s: float) -> Any:
         call = NodeCall(_node(request.client_address), request.header.request_id, getattr(request, "sender_address", ""))
-        call.is_late = getattr(request, "late_ms", 0) > 0
 
         async def run_locally() -> Any:
             self._heartbeats.presence.note_gateway(asyncio.get_running_loop().time())

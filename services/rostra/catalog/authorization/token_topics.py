@@ -1,6 +1,6 @@
 """Publishes the grants (policies and roles) of each watched token as a topic.
 
-A Watch stream follows these topics for the tokens of its subscriptions. Agents of version 0.2 subscribe to them directly. A topic's
+A Watch stream follows these topics for the tokens of its subscriptions. A topic's
 *publisher* holds its current entry and notifies its listeners of changes.
 """
 

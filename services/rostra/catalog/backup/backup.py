@@ -23,7 +23,7 @@ from rostra.catalog.core.state import CatalogState
 from rostra.common.backup.archive import ArchiveWriter, Meta
 from rostra.common.backup.consul_keys import KeyRun
 from rostra.common.backup.consul_state import write_state
-from rostra.common.backup.frames import LENGTH, FrameReader, decode_frame, encode_frame, encode_keys, from_batch, to_batch, to_frame
+from rostra.common.backup.frames import encode_frame, to_batch, to_frame
 from rostra.common.backup.reader import SnapshotReader, Tally
 from rostra.common.backup.records import DeletedKey, Record
 from rostra.common.model.access import AccessRecord
@@ -121,18 +121,16 @@ class PartMaker:
     ``sessions`` collects the sessions of a file from Consul, ``access`` the ACL records, ``links`` the connections to other clusters that
     this one reads, and ``virtual`` the records on virtual nodes (those of applications without an agent).
 
-    Small keys are packed into *batches*, one frame for many keys. If the file was saved by the cluster with the ID ``unbatched_cluster``,
-    each key gets its own frame instead, which saves splitting the batches later in ``without_batches``.
+    Small keys are packed into *batches*, one frame for many keys.
     """
 
-    def __init__(self, reader: SnapshotReader, restore_id: bytes, *, unbatched_cluster: str | None = None) -> None:
+    def __init__(self, reader: SnapshotReader, restore_id: bytes) -> None:
         self.sessions: list[Session] = []
         self.access: list[AccessRecord] = []
         self.links: list[ClusterLink] = []
         self.virtual = VirtualRecords()
         self._reader = reader
         self._restore_id = restore_id
-        self._unbatched_cluster = unbatched_cluster
         self._complete: list[bytes] = []
         """The parts that ``add`` has not returned yet."""
         self._part_frames: list[bytes] = []
@@ -187,7 +185,7 @@ class PartMaker:
         part = RestorePart(self._restore_id, 0, b"", False, has_coordinates=level >= 2, needs_level_3=level >= 3, needs_level_4=level >= 4)
         part = replace(part, has_key_batches=self._has_batches, needs_level_5=level >= 5, needs_level_6=level >= 6)
         part = replace(part, keeps_virtual=level >= VIRTUAL_LEVEL)  # also gives level 7 to a restore with links
-        part = replace(part, level=level if level >= 9 else 0)  # older servers do not know this field
+        part = replace(part, level=level if level >= 9 else 0)
         if not self._reader.is_from_consul:
             return part
         delay_ns = min(max([MIN_LOCK_DELAY_NS, *(session.lock_delay_ns for session in self.sessions)]), MAX_LOCK_DELAY_NS)
@@ -243,12 +241,8 @@ class PartMaker:
     def _flush_batch(self) -> None:
         if self._batch:
             self._level = max(self._level, 2)
-            if self._reader.cluster == self._unbatched_cluster:
-                data = b"".join(encode_keys(self._batch))
-            else:
-                data = encode_frame(to_batch(self._batch))
-                self._has_batches = True
-            self._append_encoded(data, weight=max(1, len(self._batch) // KEYS_AS_FRAME))
+            self._has_batches = True
+            self._append_encoded(encode_frame(to_batch(self._batch)), weight=max(1, len(self._batch) // KEYS_AS_FRAME))
             self._batch, self._batch_size = [], 0
 
     def _append_frame(self, frame: command_pb2.StateFrame) -> None:
@@ -268,23 +262,6 @@ def _level_of(frame: command_pb2.StateFrame) -> int:
     if (kind := frame.WhichOneof("content")) in ("service", "check"):
         return level_of_fields(frame.service if kind == "service" else frame.check)
     return max(1 + needs_level_2(frame), level_of_fields(frame))
-
-
-def without_batches(part: RestorePart) -> RestorePart:
-    """Returns the part with each key batch split into one frame per key, so that it does not need level 5."""
-    if not part.has_key_batches:
-        return part
-    reader = FrameReader()
-    reader.feed(zlib.decompressobj().decompress(part.frames, PART_BYTES))  # a larger part is a single frame, never a batch
-    frames: list[bytes] = []
-    has_batch = False
-    for data in reader.take(PART_FRAMES):
-        if (frame := decode_frame(data)).HasField("key_batch"):
-            frames += encode_keys(from_batch(frame.key_batch))
-            has_batch = True
-        else:
-            frames.append(LENGTH.pack(len(data)) + data)
-    return replace(part, frames=compress_frames(b"".join(frames)) if has_batch else part.frames, has_key_batches=False)
 
 
 def compress_frames(frames: bytes) -> bytes:

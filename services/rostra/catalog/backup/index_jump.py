@@ -11,8 +11,7 @@ import logging
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-from rostra.common.model.first_index import MAX_INDEX, UNSIGNED_32_BITS, BackupPoint, is_clear_of, recovery_index, recovery_warnings
-from rostra.errors import Unsupported
+from rostra.common.model.first_index import MAX_INDEX, BackupPoint, is_clear_of, recovery_index, recovery_warnings
 
 log = logging.getLogger("rostra.catalog")
 
@@ -35,25 +34,16 @@ class IndexJump(enum.Enum):
 async def raise_index_above(
     backup: BackupPoint, index: int, jump_to: Callable[[int], Awaitable[int]], jump: IndexJump, wall_s: float
 ) -> list[str]:
-    """Raises the cluster's log index, currently ``index``, if necessary. Logs and returns any warnings.
-
-    A server with an older version prevents the jump, but not the restore. Other errors from ``jump_to`` propagate.
-    """
-    target, is_clear = recovery_index(backup, wall_s), is_clear_of(index, backup)
-    if jump is IndexJump.NEVER or target <= index or (jump is IndexJump.UNLESS_CLEAR and is_clear):
+    """Raises the cluster's log index, currently ``index``, if necessary. Logs and returns any warnings."""
+    target = recovery_index(backup, wall_s)
+    if jump is IndexJump.NEVER or target <= index or (jump is IndexJump.UNLESS_CLEAR and is_clear_of(index, backup)):
         return []
     if target > MAX_INDEX:
         warnings = [f"{INDEXES_CAN_FALL}: it would exceed 2^53"]
     else:
-        try:
-            reached = await jump_to(target)
-        except Unsupported as error:
-            # A cluster whose first index was derived from the clock needs no jump.
-            is_safe = is_clear and index >= UNSIGNED_32_BITS
-            warnings = [] if is_safe else [f"{INDEXES_CAN_FALL} ({error}). Start, upgrade or remove that server, and restore again"]
-        else:
-            log.info("indexes raised for a restore", extra={"from_index": index, "index": reached})
-            warnings = recovery_warnings(backup, wall_s, reached)
+        reached = await jump_to(target)
+        log.info("indexes raised for a restore", extra={"from_index": index, "index": reached})
+        warnings = recovery_warnings(backup, wall_s, reached)
     for warning in warnings:
         log.warning("check the indexes after the recovery", extra={"problem": warning})
     return warnings

@@ -40,11 +40,10 @@ INIT_FROM_ADVICE: Final = "Its clients need a new invitation. To keep them, boot
 class TrustReport:
     """The report of one restore. ``compare`` fills it in.
 
-    ``cluster_secrets`` are the secrets before the restore. ``is_guarded`` is False if a server with an older version prevented the restore
-    from applying ``terms``, the conditions under which tokens are restored.
+    ``cluster_secrets`` are the secrets before the restore. ``terms`` are the conditions under which tokens are restored.
     """
 
-    def __init__(self, terms: RestoreTerms, cluster_secrets: ClusterSecrets, *, is_guarded: bool) -> None:
+    def __init__(self, terms: RestoreTerms, cluster_secrets: ClusterSecrets) -> None:
         self.tokens: list[TokenChange] = []
         """The changed tokens: management tokens first, then ordinary ones, then members and invitations."""
         self.findings: list[Finding] = []
@@ -52,7 +51,6 @@ class TrustReport:
         self.warnings: list[str] = []
         self._terms = terms
         self._origin = origin_of(terms, cluster_secrets)
-        self._is_guarded = is_guarded
         self._ordinary_counts: Counter[str] = Counter()
         """By kind of change, the number of tokens that are neither management tokens nor admissions."""
         self._tokens_by_rank: tuple[list[TokenChange], ...] = ([], [], [])
@@ -108,15 +106,8 @@ class TrustReport:
         self._ordinary_counts[change] += rank == 1
 
     def _add_warnings(self) -> None:
-        """Summarizes the changes as warnings. An agent of version 0.3 forwards only these, and not ``tokens``."""
+        """Summarizes the changes as warnings."""
         warn = self.warnings.append
-        if not self._is_guarded:
-            count = Counter(each.change for each in self.tokens)
-            warn(
-                f"A server is not responding or needs an upgrade, so all tokens were replaced with those in the backup: {count[ADDED]} "
-                f"that this cluster did not have are now valid, including revoked ones, and {count[REMOVED]} were removed. "
-                "Repeat the revocations. Clients that were admitted after the backup need a new invitation"
-            )
         if self._links:
             warn(
                 f"Restored links through which other clusters read this one: {', '.join(sorted(self._links)[:MAX_LISTED])}. If one was "

@@ -5,9 +5,8 @@ The file has no name, so no other user can open it and it disappears with the pr
 applied here. A failure before the last part leaves the catalog unchanged, because every server discards an incomplete restore.
 
 A secure cluster, in which nodes must be admitted, restores under ``RestoreTerms``, which keep revoked tokens from coming back. A cluster's
-ancestors are the clusters whose backups it has restored. A command's level is the format version that all servers must support; proposing a
-higher one raises ``Unsupported``, and the restore then falls back where it can. A *revived* record is a deleted ACL record that the caller
-wants back. *Virtual nodes* hold the services of applications without an agent.
+ancestors are the clusters whose backups it has restored. A *revived* record is a deleted ACL record that the caller wants back. *Virtual
+nodes* hold the services of applications without an agent.
 """
 
 import asyncio
@@ -24,7 +23,7 @@ from typing import IO, Final, NamedTuple
 
 from msgspec.structs import replace
 
-from rostra.catalog.backup.backup import PartMaker, compress_frames, without_batches
+from rostra.catalog.backup.backup import PartMaker, compress_frames
 from rostra.catalog.backup.index_jump import IndexJump, raise_index_above
 from rostra.catalog.backup.memory import require_memory
 from rostra.catalog.backup.restore_report import INIT_FROM_ADVICE, TrustReport, link_warnings
@@ -48,7 +47,7 @@ from rostra.common.model.catalog import RestorePart, RestoreTerms, Revived
 from rostra.common.model.first_index import FALLBACK_JUMP, is_clear_of
 from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.common.rpc.hold_time import HOLD_S
-from rostra.errors import BadRequest, Conflict, Unavailable, UnknownOutcome, Unsupported
+from rostra.errors import BadRequest, Conflict, Unavailable, UnknownOutcome
 
 log = logging.getLogger("rostra.catalog")
 
@@ -110,7 +109,7 @@ async def restore(
     indexes that the file's cluster may have issued, so that clients never see one decrease. Raises ``BadRequest``, or any error of a write.
     """
     reader = SnapshotReader()
-    maker = PartMaker(reader, secrets.token_bytes(RESTORE_ID_BYTES), unbatched_cluster=None if state().ancestors else own_cluster or None)
+    maker = PartMaker(reader, secrets.token_bytes(RESTORE_ID_BYTES))
     async with await on_disk(_Spool) as spool:
         await _read(chunks, reader, maker, spool)
         await asyncio.to_thread(require_memory, reader.summary)
@@ -122,9 +121,6 @@ async def restore(
             if origin is BackupOrigin.THIS and terms.revived and not terms.revives_tokens:
                 require_auth_methods(revived, terms.revived, state().store.access)
         ancestors = _new_ancestors(reader.meta, maker.access, origin, known=(own_cluster, *state().ancestors))
-        # Key batches need level 5, which rules out a rollback to version 0.4. Use them only if ancestors or revived records need that level
-        # anyway.
-        propose = _with_fallback(propose, tries_batches=bool(state().ancestors or ancestors or (terms and terms.revived)))
         source = reader.meta.id[:80]
         log.info("restoring a backup", extra={"snapshot": source, "temporary_bytes": spool.size, "folder": tempfile.gettempdir()})
         # A backup of this same cluster can be ahead of it if the storage was rolled back.
@@ -137,8 +133,9 @@ async def restore(
             )
         first, started, reported_at = maker.first_part(state().applied_index), time.perf_counter(), 0.0
         raises_lock_indexes = is_other_log and _can_raise_lock_indexes(reader, state().applied_index)
-        has_terms = terms is not None and await _start_with_terms(propose, first, terms, state)
-        number, done = int(has_terms), 0
+        if terms is not None:
+            await _propose(propose, replace(first, frames=compress_frames(b""), terms=terms))
+        number, done = int(terms is not None), 0
         async for frames in spool.parts():
             if time.perf_counter() >= reported_at + PROGRESS_EVERY_S:
                 yield RestoreProgress(done, spool.size)
@@ -147,24 +144,24 @@ async def restore(
             before = state().store.access
             part = replace(first, number=number, frames=frames)
             # The file's last part completes the restore, unless terms or records of virtual nodes must follow in further parts.
-            is_last = done == spool.size and not (has_terms or state().store.virtual.instances or maker.virtual)
+            is_last = done == spool.size and not (terms or state().store.virtual.instances or maker.virtual)
             index = await (_finish(propose, part, state(), ancestors, raises_lock_indexes) if is_last else _propose(propose, part))
             number += 1
     if not is_last:
-        if admission is not None and has_terms:
+        if admission is not None:
             await admission.wait_for_secrets()
         for frames in maker.extra_parts(maker.virtual.corrections(state().store, state().date_ns, is_recovery=is_recovery)):
             await _propose(propose, replace(first, number=number, frames=compress_frames(frames)))
             number += 1
         part = await _copy_virtual(propose, replace(first, number=number, frames=compress_frames(b"")), state)
         before = state().store.access
-        index = await _finish(propose, replace(part, terms=terms if has_terms else None), state(), ancestors, raises_lock_indexes)
+        index = await _finish(propose, replace(part, terms=terms), state(), ancestors, raises_lock_indexes)
     took_s = time.perf_counter() - started
     STATE_MACHINE.observe("raft.restoreUserSnapshot", took_s)
     log.info("backup restored", extra={"snapshot": source, "index": index, "seconds": round(took_s, 3)})
     trust = None
     if admission is not None and terms is not None:
-        trust = TrustReport(terms, before.cluster_secrets or admission.cluster_secrets, is_guarded=has_terms)
+        trust = TrustReport(terms, before.cluster_secrets or admission.cluster_secrets)
         await trust.compare(maker.access, before, state().store.access)
     restored = await _report(index, reader, maker, first, state(), trust)
     restored = replace(restored, warnings=(*restored.warnings, *jump_warnings, *link_warnings(maker.links, before, state().store.access)))
@@ -184,37 +181,6 @@ def _is_recovery(meta: Meta, origin: BackupOrigin | None, own_cluster: str, stat
     return meta.cluster not in state.ancestors if origin is None else origin is BackupOrigin.LOST
 
 
-def _with_fallback(propose: Callable[[RestorePart], Awaitable[int]], *, tries_batches: bool) -> Callable[[RestorePart], Awaitable[int]]:
-    """Wraps ``propose`` so that parts keep their key batches until an older server rejects one. From then on, the batches are split."""
-
-    async def propose_part(part: RestorePart) -> int:
-        nonlocal tries_batches
-        if tries_batches and part.has_key_batches:
-            try:
-                return await propose(part)
-            except Unsupported:
-                tries_batches = False
-        return await propose(without_batches(part))
-
-    return propose_part
-
-
-async def _start_with_terms(
-    propose: Callable[[RestorePart], Awaitable[int]], first: RestorePart, terms: RestoreTerms, state: Callable[[], CatalogState]
-) -> bool:
-    """Proposes an empty first part that requires the level of ``terms``, to test whether all servers support them.
-
-    Returns False if a server older than version 0.4 prevents that, which is possible only while the log has no cluster secrets.
-    """
-    try:
-        await _propose(propose, replace(first, frames=compress_frames(b""), needs_level_4=True, terms=terms))
-    except Unsupported:
-        if state().store.access.cluster_secrets is not None or terms.revived:
-            raise
-        return False
-    return True
-
-
 async def _copy_virtual(
     propose: Callable[[RestorePart], Awaitable[int]], part: RestorePart, state: Callable[[], CatalogState]
 ) -> RestorePart:
@@ -222,7 +188,7 @@ async def _copy_virtual(
 
     ``part`` is the next part to propose and has no records. Returns the part that comes after the copies.
     """
-    if state().store.virtual.instances:  # otherwise, the restore must not require their command level
+    if state().store.virtual.instances:
         part = replace(part, keeps_virtual=True)
         for node, service_id in batch_starts(lambda: state().store):
             await _propose(propose, replace(part, copy_after_node=node, copy_after_id=service_id))
@@ -254,20 +220,11 @@ async def _finish(
 ) -> int:
     """Proposes the last part, which completes the restore.
 
-    With ``raises_lock_indexes``, all later lock indexes are at least the index of the restore, so no fencing token repeats. If a server is
-    too old for that flag or for ``ancestors``, the part is proposed without them. Lock indexes then continue from those in the file, and
-    later backups may not name the ancestors.
+    With ``raises_lock_indexes``, all later lock indexes are at least the index of the restore, so no fencing token repeats.
     """
     staging = state.staging
-    if raises_lock_indexes or (staging is not None and staging.restore_id == part.restore_id and staging.lowers_lock_indexes(state.store)):
-        try:
-            return await _propose(propose, replace(part, last=True, ancestors=ancestors, raises_lock_indexes=True))
-        except Unsupported as error:
-            log.warning("lock indexes continue from the backup's values and may repeat", extra={"reason": str(error)})
-    if ancestors:
-        with suppress(Unsupported):
-            return await _propose(propose, replace(part, last=True, ancestors=ancestors))
-    return await _propose(propose, replace(part, last=True))
+    lowers = staging is not None and staging.restore_id == part.restore_id and staging.lowers_lock_indexes(state.store)
+    return await _propose(propose, replace(part, last=True, ancestors=ancestors, raises_lock_indexes=raises_lock_indexes or lowers))
 
 
 def _new_ancestors(meta: Meta, saved: Sequence[AccessRecord], origin: BackupOrigin | None, *, known: Sequence[str]) -> tuple[str, ...]:
@@ -277,7 +234,7 @@ def _new_ancestors(meta: Meta, saved: Sequence[AccessRecord], origin: BackupOrig
     ancestors, and here they would supersede the only backups from which those members can be restored.
     """
     if origin is BackupOrigin.LOST and isinstance(meta.cluster_secrets, ClusterSecrets):
-        known = (*known, *meta.cluster_secrets.ancestors, meta.cluster)  # these are recorded in the secrets, even by servers of version 0.4
+        known = (*known, *meta.cluster_secrets.ancestors, meta.cluster)  # these are recorded in the secrets
     elif origin is BackupOrigin.THIS or any(isinstance(each, Token) and member_name(each) for each in saved):
         return ()
     return tuple(each for each in meta.lineage[-MAX_ANCESTORS:] if each not in known and len(each) <= MAX_CLUSTER_ID)

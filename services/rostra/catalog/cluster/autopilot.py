@@ -185,8 +185,7 @@ def _others_can_bootstrap(facts: ClusterFacts) -> bool:
 
 
 def _dev_voter_removal(facts: ClusterFacts) -> Iterator[MembershipChange]:
-    """Yields the removal of a dev agent that is a voter. It started before the servers that it joins, or a leader of version 0.7 promoted
-    it."""
+    """Yields the removal of a dev agent that is a voter. It started before the servers that it joins."""
     voters = [member for member in facts.configuration.members if member.voter]
     dev = [voter for voter in voters if _is_joining_dev(voter, facts)]
     others = [voter for voter in voters if voter not in dev]

@@ -18,8 +18,7 @@ from rostra.common.text.durations import format_duration
 
 UNKNOWN: Final = "none"
 STALLED_S: Final = 3.0
-"""A server that lacks committed entries must store one within this time to stay healthy. Its disk may hang, and a server older than version
-0.3 does not report a full disk."""
+"""A server that lacks committed entries must store one within this time to stay healthy. Its disk may hang."""
 
 _GOSSIP_PROBLEMS: Final = {
     MemberStatus.ALIVE: "",

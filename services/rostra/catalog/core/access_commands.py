@@ -160,7 +160,7 @@ def create_built_in(store: Store, moment: Moment) -> None:
 
 
 def expire_tokens(store: Store, moment: Moment) -> None:
-    """Removes the tokens that have expired, at most ``MAX_EXPIRED``. Only leaders before version 0.4 propose this."""
+    """Removes the tokens that have expired, at most ``MAX_EXPIRED``. Only stored logs have this command."""
     for key in store.access.tokens.expired(moment.time_ns, MAX_EXPIRED):
         store.access.tokens.set(key, None)
 

@@ -42,7 +42,7 @@ _ORDER: Final = (*_STATE_KINDS, "staged", *_RESTORE_KINDS, "trailer")
 """The order of the frame kinds. The frames after ``staged`` belong to an unfinished restore."""
 _STAGED: Final = _ORDER.index("staged")
 _CARRIER_TOPIC: Final = Topic(TopicKind.NODES, "forgotten")
-"""A dummy topic whose frames carry newer data. Older servers load it, but neither read nor save it."""
+"""A dummy topic whose frames carry newer data."""
 
 
 class Saver:
@@ -139,7 +139,7 @@ def _delay_frames(delays: Iterable[tuple[bytes, int]]) -> Iterator[command_pb2.S
 def _encode_forgotten(base: int, entries: Iterable[Deletion]) -> Iterator[command_pb2.ForgottenRemovals]:
     """Encodes a ``ForgottenDeletions``, the summary of deletions that are too old to be tracked individually.
 
-    Older servers reject unknown kinds of frame, so the caller attaches each message to a frame that has no effect on them.
+    The snapshot format has no frame for them, so the caller attaches each message to a frame that has no other effect.
     """
     if base:
         yield command_pb2.ForgottenRemovals(base=base)
@@ -227,7 +227,7 @@ class Loader:
         topics = self._state.topics
         topics.load(self._floor, self._topic_indexes)
         topics.forgotten = self._forgotten_topics
-        # The index of SERVICES_WITH_INSTANCES is derived, so that snapshots stay equal to those of older servers. Removing an instance also
+        # The index of SERVICES_WITH_INSTANCES is derived, because snapshots do not have it. Removing an instance also
         # changes SERVICES.
         changed = max([topics.of(SERVICES), *(service.modify_index for service in self._state.store.services.values())])
         if changed > topics.forgotten.base:

@@ -29,20 +29,19 @@ from rostra.common.model.changes import CommandGroup
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.maintenance import MAX_REASON_BYTES, MaintenanceOrder
 from rostra.common.model.members import Member, MemberStatus
-from rostra.common.model.servers import is_rostra_agent, is_server
+from rostra.common.model.servers import is_rostra_agent
 from rostra.common.model.virtual_nodes import is_virtual
 from rostra.common.role_clients.calls import response_of
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.caller import CLIENT, client_addresses
-from rostra.errors import BadRequest, Conflict, NotFound, NotReady, PermissionDenied, RostraError, Unsupported
+from rostra.errors import BadRequest, Conflict, NotFound, NotReady, PermissionDenied, RostraError
 from rostra.v1 import common_pb2, maintenance_pb2
 from rostra.v1.maintenance_pb2_grpc import MaintenanceServiceServicer, MaintenanceServiceStub
+from rostra.version import is_too_old, too_old_message
 
 MAX_NAME_CHARACTERS: Final = 4096
 ID_BYTES: Final = 16
 ATTRIBUTION_TIMEOUT_S: Final = 1.0
-UNSUPPORTED_VERSIONS: Final = ("0.1.", "0.2.")
-"""The versions that do not support this service."""
 
 
 class MaintenanceServicer(Servicer, MaintenanceServiceServicer):
@@ -167,12 +166,8 @@ class MaintenanceServicer(Servicer, MaintenanceServiceServicer):
         if agent is None:
             why = f"its agent is {agents[0].status.value}" if agents else "it has no running rostra agent"
             raise Conflict(f'nothing was changed on node "{node.name}": {why}')
-        if _is_too_old(agent):
-            why = f'its agent runs version {agent.tags["build"]}; run "rostra maint" there'
-            raise Conflict(f'nothing was changed on node "{node.name}": {why}')
-        for member in self._members.members.values():  # the agent may fetch from any server
-            if _is_too_old(member) and _may_be_running(member) and is_server(member.tags, datacenter):
-                raise Unsupported(f'server "{member.name}" runs version {member.tags["build"]}')
+        if is_too_old(build := agent.tags.get("build", "")):
+            raise Conflict(f'nothing was changed on node "{node.name}": {too_old_message("its agent", build)}')
         return node
 
 
@@ -188,7 +183,3 @@ def _validate(request: maintenance_pb2.OrderMaintenanceRequest) -> None:
 
 def _may_be_running(member: Member) -> bool:
     return member.status not in (MemberStatus.FAILED, MemberStatus.LEFT)
-
-
-def _is_too_old(member: Member) -> bool:
-    return member.tags.get("build", "").startswith(UNSUPPORTED_VERSIONS)

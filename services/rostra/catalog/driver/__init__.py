@@ -4,7 +4,6 @@
 ``kept_results``     preserves a runner's result when an unchanged check is registered again, before it enters the log
 ``node_operations``  makes a transaction's writes find a node by its name, before they enter the log
 ``command_writer``   proposes commands to consensus, and completes them when this catalog has applied them
-``author_gate``      decides whether commands record their author
 ``driver``           receives committed entries from consensus and applies them
 ``discarded``        frees large numbers of removed keys gradually
 ``replay``           builds the state from a log once, for a server that has not started

@@ -29,8 +29,8 @@ type FindMembers = Callable[[str], Sequence[Member]]
 class Sender(NamedTuple):
     """The agent that a write comes from.
 
-    ``is_sync`` says that the write is known to describe an agent's own node, as reported by that agent or by gossip. Agents older than 0.3
-    do not mark such writes. An unmarked write may come from a user, so only its ID is compared.
+    ``is_sync`` says that the write is known to describe an agent's own node, as reported by that agent or by gossip. Any other write may
+    come from a user, so only its ID is compared.
     """
 
     name: str = ""

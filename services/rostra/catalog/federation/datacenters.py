@@ -34,7 +34,8 @@ from rostra.common.model.servers import Datacenter, DatacenterHealth, is_server,
 from rostra.common.role_clients.gossip import WAN, MemberEvent, Members
 from rostra.common.rpc.first_response import first_response
 from rostra.common.rpc.status import CALL_FAILURES, error_from_failure, error_from_rpc, require_decoded
-from rostra.errors import BadRequest, NoLeader, NoPath, RostraError, Unavailable, UnknownOutcome
+from rostra.errors import BadRequest, NoLeader, NoPath, RostraError, TooOld, Unavailable, UnknownOutcome
+from rostra.version import is_too_old, too_old_message
 from rostra.views.failover.connection import Connection
 from rostra.views.failover.core import Reason
 
@@ -304,7 +305,7 @@ class DatacenterRouter:
                 return link_route
         remote = next((each for each in await self.list() if each.name.lower() == name), None)
         if remote is None or not remote.servers:
-            raise NoPath
+            raise TooOld(remote.refusal) if remote is not None and remote.refusal else NoPath
         route = self._open(remote)
         route.set_servers(remote.servers)
         return route
@@ -355,23 +356,27 @@ async def _call(route: DatacenterRoute, call: Callable[..., Any], request: Any, 
 def by_distance(own: str, node: str, members: Sequence[Member], coordinates: Mapping[str, Coordinate]) -> Sequence[Datacenter]:
     """Returns the datacenters, sorted by the median round trip from ``node`` to their living servers.
 
-    ``own`` is first. Datacenters without coordinates follow the others, and those whose servers have all failed are last.
+    ``own`` is first. Datacenters without coordinates follow the others, and those whose servers have all failed or are too old are last.
     """
     distance = distances_from(node, coordinates)
     servers: dict[str, list[str]] = {own: []}
     trips: dict[str, list[float]] = {}
+    refusals: dict[str, str] = {}
     for member in sorted(members, key=lambda member: member.name):
         datacenter = member.tags.get("dc", "")
         if not is_server(member.tags, datacenter):
             continue
         if member.status is MemberStatus.FAILED:
             servers.setdefault(datacenter, [])
+        elif member.status is MemberStatus.ALIVE and is_too_old(build := member.tags.get("build", "")):
+            servers.setdefault(datacenter, [])
+            refusals[datacenter] = too_old_message(f"server {member.name}", build)
         elif member.status is MemberStatus.ALIVE:
             servers.setdefault(datacenter, []).append(server_address(member))
             trips.setdefault(datacenter, []).append(distance(member.name) if distance is not None else math.inf)
     others = sorted(trips.keys() - {own}, key=lambda datacenter: (_median(trips[datacenter]), datacenter))
     failed = sorted(servers.keys() - trips.keys() - {own})
-    return [Datacenter(datacenter, servers[datacenter]) for datacenter in (own, *others, *failed)]
+    return [Datacenter(name, servers[name], refusal=refusals.get(name, "")) for name in (own, *others, *failed)]
 
 
 def _median(trips: Sequence[float]) -> float:
@@ -382,11 +387,11 @@ type UnaryMethod = Callable[[Any, Any, Any], Awaitable[Any]]
 type StreamMethod = Callable[[Any, Any, Any], AsyncIterator[Any]]
 
 
-def in_any_datacenter(stub: Stub, as_forwarded: Callable[[Any], Any] = lambda request: request) -> Callable[[UnaryMethod], UnaryMethod]:
+def in_any_datacenter(stub: Stub) -> Callable[[UnaryMethod], UnaryMethod]:
     """Returns a decorator for a servicer's unary method that forwards requests for another datacenter to a server there.
 
     The servicer must have a ``datacenters`` attribute, and the request's header names the datacenter. ``stub`` is the service's generated
-    stub class. ``as_forwarded`` returns the request to forward.
+    stub class.
     """
 
     def decorate(method: UnaryMethod) -> UnaryMethod:
@@ -397,7 +402,7 @@ def in_any_datacenter(stub: Stub, as_forwarded: Callable[[Any], Any] = lambda re
             datacenter = request.header.datacenter
             if not datacenters.is_remote(datacenter):
                 return await method(servicer, request, context)
-            return await datacenters.forward(remote, as_forwarded(request), datacenter, context.time_remaining(), kind)
+            return await datacenters.forward(remote, request, datacenter, context.time_remaining(), kind)
 
         return handle
 

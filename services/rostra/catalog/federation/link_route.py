@@ -155,8 +155,7 @@ class LinkRoute(DatacenterRoute):
                 if not response.next:
                     raise Unavailable(f"the provider of link {self.link.name} sent a malformed page key")
         elif isinstance(response, WatchResponse) and response.HasField("hello") and response.hello.access != AccessMode.ON.value:
-            # The stream's first message, Hello, carries the provider's ACL mode. An agent of version 0.6 could adopt it, and stop checking
-            # tokens.
+            # The stream's first message, Hello, carries the provider's ACL mode. An agent must not adopt a weaker one.
             raise Unavailable(f"the provider of link {self.link.name} does not enforce access control")
         return response
 

@@ -298,7 +298,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
     def _transaction(self, message: keys_pb2.Transaction) -> Transaction:
         if (count := len(message.operations)) > MAX_OPERATIONS:
             raise BadRequest(f"Transaction contains too many operations ({count} > {MAX_OPERATIONS})", field="operations")
-        return with_nodes_by_name(transaction_from_proto(message), self._state.store)
+        return with_nodes_by_name(transaction_from_proto(message))
 
     def _position(self, scope: str, index: int) -> keys_pb2.WatchPosition:
         return keys_pb2.WatchPosition(cluster_id=scope, index=index, stamp=self._state.stamp_of(index))

@@ -54,7 +54,7 @@ class ClientWrites:
         """
         state = self._driver.state
         if isinstance(command, Transaction):
-            command = with_nodes_by_name(command, state.store)
+            command = with_nodes_by_name(command)
         is_covered = check_command(command, caller, state.store, is_repeated=state.results.is_repeat(request_id, command))
         return _hide_reads(command, caller) if is_covered else None
 

@@ -156,7 +156,7 @@ class AccessTables:
 
     @property
     def cluster_secrets(self) -> ClusterSecrets | None:
-        """Returns the CA and the gossip keys. None unless the cluster admits its nodes and all servers have version 0.4 or later."""
+        """Returns the CA and the gossip keys. None unless the cluster admits its nodes, and its leader has stored them."""
         secrets = self.secrets.get(SINGLETON_KEY)
         return None if secrets is None else secrets.cluster_secrets
 

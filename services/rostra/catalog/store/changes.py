@@ -68,8 +68,6 @@ class Changes:
         self.effects: deque[Effect] = deque()
         self.keys: deque[KeyEffect] = deque()
         self.before_ns = self.keys_before_ns = before_ns
-        self.has_authors = False
-        """Whether the log is known to accept commands that name their author."""
         self._move_fields = 0
         """The total length of ``flat_moves`` in ``effects``."""
 
@@ -81,16 +79,12 @@ class Changes:
     def after(self, restore: Restore) -> Changes:
         """Returns a new, empty list that starts with a restore."""
         changes = Changes(restore.time_ns)
-        changes.restore, changes.has_authors = restore, self.has_authors
+        changes.restore = restore
         return changes
 
     def record_author(self, author: Author) -> None:
-        """Records that a log entry has an author.
-
-        ``author.ordered`` may refer to an earlier change of a check, which an agent made at this author's request. That change is then
-        attributed to the author.
-        """
-        self.has_authors = True
+        """Attributes the change of a check that ``author.ordered`` refers to, if any, to this author. An agent made that change at the
+        author's request."""
         if (ordered := author.ordered) is not None:
             for effect in self.of_check(ordered.node, ordered.check_id, ordered.index):
                 if effect.index == ordered.index:

@@ -1,8 +1,8 @@
 """Tombstones of deleted keys. With them, a missing key or an emptied prefix reports the index of its last change on every server.
 
 A deletion covers one key, or all keys with a prefix. Only a limited number is remembered. Every forgotten deletion happened at or before
-the index ``floor``, and the table ``forgotten`` has a tighter bound for each prefix. Servers up to version 0.5 know only the floor. The
-remembered deletions and the floor must therefore stay exactly as those versions calculate them, because a restore depends on them.
+the index ``floor``, and the table ``forgotten`` has a tighter bound for each prefix. A restore in a stored log depends on the
+remembered deletions and the floor, so their calculation must not change.
 """
 
 from collections import Counter, OrderedDict

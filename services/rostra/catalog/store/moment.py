@@ -13,5 +13,5 @@ class Moment(Struct, frozen=True):
 
     @property
     def date_ns(self) -> int:
-        """Returns the leader's wall-clock time. Older versions do not know it, so it must be used only for display."""
+        """Returns the leader's wall-clock time. Old log entries lack it, so it must be used only for display."""
         return self.time_ns + self.date_lead_ns

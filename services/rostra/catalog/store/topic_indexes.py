@@ -1,7 +1,7 @@
 """Tracks the log index at which each topic last changed, which blocking queries wait on (docs/architecture.md, "A blocking query").
 
 Deletions count as changes. To bound memory, only a limited number of topics of removed nodes and services is remembered, and the oldest are
-forgotten. Every forgotten topic last changed at or before the index ``floor``, which is all that servers up to version 0.5 know.
+forgotten. Every forgotten topic last changed at or before the index ``floor``, which is all that an old snapshot has.
 The table ``forgotten`` has a tighter bound for each name prefix.
 """
 
@@ -58,7 +58,7 @@ class TopicIndexes:
         # The topics of one session and of one node's sessions share the index of all sessions.
         if topic.kind in SOME_SESSIONS:
             topic = SESSIONS_TOPIC
-        elif topic.kind in SHARED_INDEX:  # an address; older servers would reject a snapshot with an index for each
+        elif topic.kind in SHARED_INDEX:  # an address: the snapshot format has no index for each
             return max(self.of(SERVICES_WITH_INSTANCES), self.of(NODES))
         index = self._live.get(topic) or self._removed.get(topic) or self._calculate(topic)
         if index is not None:
@@ -88,7 +88,7 @@ class TopicIndexes:
             self.forgotten.compact()
 
     def align(self) -> None:
-        """Replaces the tighter bounds by ``floor``, so that this server has the same indexes as one that loaded a snapshot of version 0.5.
+        """Replaces the tighter bounds by ``floor``, so that this server has the same indexes as one that loaded an old snapshot.
         No index decreases."""
         self.forgotten.reset(self.floor)
         if self.of(SERVICES_WITH_INSTANCES) <= self.floor:  # snapshots do not store this topic

@@ -220,13 +220,13 @@ _WIDE: Final[Mapping[str, Program]] = {
     "opentofu": _WIDE_TERRAFORM,
     "terraform": _WIDE_TERRAFORM,
 }
-"""The wider permissions that version 0.5 granted to some applications. These rules must not change, because stored policies are compared
+"""The permissions of ``-wide``. These rules must not change, because stored policies are compared
 with them."""
 
 
 def recipe_of(name: str, flags: Mapping[str, str], agent: AgentAddress, *, is_wide: bool = False) -> Recipe:
     """Returns an application's rules and settings. ``flags`` holds those of ``FLAGS`` that were given. ``is_wide`` selects the wider
-    permissions of version 0.5. Raises ``BadRequest``."""
+    permissions. Raises ``BadRequest``."""
     program = _WIDE[name] if is_wide and name in _WIDE else PROGRAMS[name]
     for flag in flags:
         program = _WITH_FLAG.get((name, flag), program)

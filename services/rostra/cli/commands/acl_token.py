@@ -134,7 +134,7 @@ def _update_links(token: Object, given: Links, appended: Links, options: Namespa
         is_untouched = field not in given and bool(appended or options.name)
         keeps = is_untouched or field in appended or getattr(options, flag.replace("-", "_"))
         if linked := merge(current if keeps else (), [*given.get(field, ()), *appended.get(field, ())]):
-            token[field] = linked  # empty fields are omitted, because an older server does not know the newest ones
+            token[field] = linked  # empty fields are omitted, because an old Consul does not know them all
         elif current:
             emptied.append(field)
     return emptied

@@ -151,16 +151,13 @@ def format_change(row: Row) -> str:
 
 
 def _author(row: Row) -> str:
-    """Formats the author of a change. Returns an empty string if the token may not see it.
-
-    An agent of version 0.2 sends no field ``by``, and one of version 0.3 sends no name.
-    """
+    """Formats the author of a change. Returns an empty string if the token may not see it."""
     by = row.get("by")
     if not by or not by["kind"]:
         return ""
     note = "deleted" if by["removed"] else json.dumps(first_line(by["description"]), ensure_ascii=False) if by["description"] else ""
     token = f"token {by['accessor']} {note}".rstrip()
-    if name := first_line(by.get("name", "")):
+    if name := first_line(by["name"]):
         token = f"{json.dumps(name, ensure_ascii=False)}, {token}"
     if by["kind"] == "token":
         return f"  [by {token}]"

@@ -7,7 +7,6 @@ the agent's domains), its ``subject`` (such as the service name), and the result
 DNS if that query returned no record. *Caveats* are warnings that a response may be incomplete or outdated.
 """
 
-import sys
 import time
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
@@ -50,8 +49,6 @@ REASONS: Final = {
     "same_address": "another instance has the same address and port",
 }
 """The text for each reason code of the API (``dns.proto``), except the reasons that a check causes."""
-PIPED_REASONS: Final = REASONS | {"name": "no DNS question can name the service"}
-"""The same for output that is no terminal, where scripts may match the released text."""
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -230,11 +227,10 @@ def _cells(row: Row, now_ms: int) -> list[str]:
     since_ms = (check or row)["since_ms"]
     since = f"{format_time(since_ms)} ({format_duration(now_ms - since_ms)})" if since_ms else ""
     in_dns = ("partly" if reason else "yes") if _is_in_dns(row) else UNKNOWN if reason == UNKNOWN else "no"
-    reasons = REASONS if sys.stdout.isatty() else PIPED_REASONS
     if check:
         text = _describe_check(check, reason)
     else:
-        text = reasons[reason].format(detail=detail) if reason in reasons else reason or row["state"]
+        text = REASONS[reason].format(detail=detail) if reason in REASONS else reason or row["state"]
     text = "; ".join([text, *_runner_notes(row, text)])
     host = f"[{row['address']}]" if ":" in row["address"] else row["address"]
     node = row["node"] if any(check["id"] == MEMBER_CHECK for check in row["checks"]) else f"{row['node']} (no agent)"

@@ -159,7 +159,7 @@ def _grant_to_application(name: str, options: Namespace) -> None:
             created = policies.create({"Name": policy, "Description": "Created by rostra grant -program", "Rules": recipe.rules})
             rollback.callback(policies.delete, created["ID"])
         elif rules != recipe.rules:
-            # The policy exists with other rules. It is still accepted if these are the wider rules of version 0.5.
+            # The policy exists with other rules. It is still accepted if these are the wider rules.
             recipe = recipe_of(options.program, _parameters(options), agent, is_wide=True)
             if rules != recipe.rules:
                 raise Conflict(

@@ -81,7 +81,7 @@ def _change_on_node(options: Namespace, query: Mapping[str, str], doing: str) ->
         Api(options).put(path_of("catalog", "maintenance", options.node), doing, query)
     except Refused as refused:
         if refused.code == 404 and not refused.reason:  # the path is unknown
-            raise Unavailable(f"Error {doing}: the agent does not support -node; it may be Consul, or may need an upgrade") from None
+            raise Unavailable(f"Error {doing}: the agent does not support -node; it may be Consul") from None
         raise
 
 

@@ -89,7 +89,7 @@ def _send(options: Namespace, query: Query) -> Restored:
 
 
 def _follow(response: Iterable[bytes]) -> Restored:
-    """Shows the progress, and returns the result. Consul and rostra 0.2 send an empty response."""
+    """Shows the progress, and returns the result. Consul sends an empty response."""
     with ExitStack() as stack:
         bar, done = None, 0
         for line in _lines(response):

@@ -7,7 +7,6 @@ no node.
 """
 
 import json
-import sys
 import textwrap
 import time
 from collections.abc import Mapping, Sequence
@@ -16,7 +15,7 @@ from typing import Any, Final
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import FORBIDDEN, HOW_TO_SIGN_IN, Api, GatewayElsewhere, Refused
-from rostra.cli.output import GAP, print_error, print_json, print_table, print_text, table
+from rostra.cli.output import GAP, print_error, print_json, print_table, print_text
 from rostra.common.first_use import REPLACED
 from rostra.common.terminal import width
 from rostra.errors import Unavailable
@@ -38,18 +37,10 @@ COLOURS: Final = {
 }
 PROCESS_HEADER: Final = ("Service", "State", "Version", "PID", "Address")
 LABELS: Final = {"services": "roles"}
-"""The label in the table for each subject whose name would mislead: a reader would take "services" for the registered services.
-
-Scripts search for either name, so redirected output has both rows. The extra row, under the original name, normally just points to the
-other. It repeats the details if they name a process that is down, because scripts written for version 0.7 read them there.
-"""
+"""The label in the table for each subject whose name would mislead: a reader would take "services" for the registered services."""
 MAX_LISTED_REPLICAS: Final = 20
 HEADINGS: Final = {"passing": "is well", "unknown": "could not be fully checked"}
-NO_SERVER: Final = "no server answers"
-"""A substring of the error with which an agent before version 0.5 reports that it cannot look up the token."""
 QUERY_FAILED: Final = "The query failed"
-NO_SERVER_RESPONDS: Final = f"{QUERY_FAILED}: no server"
-"""The start of the results that are unknown because the node reaches no server."""
 LACKS_PERMISSION: Final = "The token lacks permission to read this."
 PERMISSION_ADVICE: Final = "Use a token with "
 """The start of the advice for ``LACKS_PERMISSION``, which continues with a permission."""
@@ -58,7 +49,6 @@ READ_ALL_NODES: Final = "node:read on all nodes"
 UNKNOWN_PATH: Final = (404, 501)
 
 type Status = Mapping[str, Any]
-type Rows = Sequence[Sequence[str]]
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -119,14 +109,6 @@ def _fetch_status(api: Api) -> Status:
             return _single_result_status(
                 "services", "unknown", "rostra was reinstalled while this agent was running.", "Restart the agent."
             )
-        if NO_SERVER in refused.reason:
-            advice = (
-                "Check that a server and its catalog are running, and that this node has joined and has a valid certificate. For "
-                "details, see the agent log, or repeat this command with the agent's recovery token."
-            )
-            return _single_result_status(
-                "servers", "critical", "This node cannot reach the catalog on any server, so it cannot check the token.", advice
-            )
         advice = "Check the token (-token, CONSUL_HTTP_TOKEN) and the agent's log."
         if refused.code == FORBIDDEN and not api.has_token:
             advice = f"No token was given. {HOW_TO_SIGN_IN}"
@@ -151,26 +133,17 @@ def _single_result_status(subject: str, state: str, text: str, advice: str) -> S
 def _show(status: Status) -> None:
     node = f"{status['node']} in {status['datacenter']}" if status["node"] else "The node"
     print_text(f"{node} {HEADINGS.get(status['state'], 'is not well')}.\n\n")
-    verdicts = _without_repeats(status["verdicts"], keeps_rows=not sys.stdout.isatty())
+    verdicts = _without_repeats(status["verdicts"])
     left = max(len("Subject"), *(len(each["subject"]) for each in verdicts)) + len("critical") + 2 * len(GAP)
     text_width = max(MIN_TEXT_WIDTH, width(WIDTH) - left)
     rows = [["Subject", "State", "Details"]]
-    renamed: list[tuple[str, int, Rows]] = []
     for verdict in verdicts:
         first, *rest = _wrap(verdict["text"], text_width) + (_wrap(f"To do: {verdict['advice']}", text_width) if verdict["advice"] else [])
         label: str = LABELS.get(verdict["subject"]) or verdict["subject"]
-        details = [[label, verdict["state"], first], *(["", "", line] for line in rest)]
-        if label != verdict["subject"]:
-            names_process = status["node"] and verdict["state"] == "critical"
-            renamed.append((verdict["subject"], len(rows), details if names_process else [[label, verdict["state"], f"See {label}."]]))
-        rows += details
+        rows += [[label, verdict["state"], first], *(["", "", line] for line in rest)]
     if not status["node"]:
-        for_scripts = "" if sys.stdout.isatty() else " Nothing else could be asked."  # scripts may match this released text
-        rows.append(["others", "unknown", f"The other checks were skipped.{for_scripts}"])
-    if sys.stdout.isatty():
-        print_table(rows, COLOURS)
-    else:
-        print_text(_with_both_labels(rows, renamed))
+        rows.append(["others", "unknown", "The other checks were skipped."])
+    print_table(rows, COLOURS)
     if status["services"]:
         print_text("\n")
         print_table(_process_table(status["services"]), COLOURS)
@@ -181,25 +154,17 @@ def _show(status: Status) -> None:
         _show_replicas(status["replicas"], status["now_ms"])
 
 
-def _without_repeats(verdicts: Sequence[Status], *, keeps_rows: bool) -> list[Status]:
-    """Returns the results, with a cause that several unknown ones share shown only once.
-
-    With ``keeps_rows``, the repetitions are shortened instead of removed, because scripts need a row for each subject. A row that
-    names a missing permission is then left as it is.
-    """
-    are_servers_critical = any((each["subject"], each["state"]) == ("servers", "critical") for each in verdicts)
+def _without_repeats(verdicts: Sequence[Status]) -> list[Status]:
+    """Returns the results, with a cause that several unknown ones share shown only once."""
     shown: list[Status] = []
     for verdict in verdicts:
         text = verdict["text"]
         alike = [each for each in verdicts if each["text"] == text]
-        first, *others = (LABELS.get(each["subject"]) or each["subject"] for each in alike)
-        if not (others and (text.startswith(QUERY_FAILED) or (text == LACKS_PERMISSION and not keeps_rows))):
+        others = [LABELS.get(each["subject"]) or each["subject"] for each in alike[1:]]
+        if not (others and (text.startswith(QUERY_FAILED) or text == LACKS_PERMISSION)):
             shown.append(verdict)
         elif verdict is alike[0]:
             shown.append({**verdict, "text": f"{text} Also unknown: {', '.join(others)}.", "advice": _joint_advice(alike)})
-        elif keeps_rows:
-            cause = "servers" if are_servers_critical and text.startswith(NO_SERVER_RESPONDS) else first
-            shown.append({**verdict, "text": f"See {cause}.", "advice": ""})
     return shown
 
 
@@ -214,30 +179,17 @@ def _joint_advice(verdicts: Sequence[Status]) -> str:
     return " ".join(steps)
 
 
-def _with_both_labels(rows: Rows, renamed: Sequence[tuple[str, int, Rows]]) -> str:
-    """Returns the table with extra rows for the original names of the subjects in ``LABELS``.
-
-    Each item of ``renamed`` has a subject, a position and the cells. The extra rows do not affect the column widths.
-    """
-    lines = table(rows).split("\n")
-    state_at, details_at = (lines[0].index(title) for title in rows[0][1:])
-    for subject, number, added in reversed(renamed):
-        lines[number:number] = [f"{label and subject:<{state_at - 1}} {state}".ljust(details_at) + text for label, state, text in added]
-    return "\n".join(lines)
-
-
 def _show_replicas(replicas: Sequence[Mapping[str, Any]], now_ms: int) -> None:
     rows = [("Replica", "State", "Last report", "Address", "Version")]
-    failed_first = sorted(replicas, key=lambda each: (each["state"] == "reporting", version_order(each.get("version", ""))))
+    failed_first = sorted(replicas, key=lambda each: (each["state"] == "reporting", version_order(each["version"])))
     for each in failed_first[:MAX_LISTED_REPLICAS]:
         age_s = max(0, now_ms - each["reported_ms"]) // 1000
         age = f"{age_s} s ago" if age_s < 120 else f"{age_s // 60} min ago"
-        rows.append((each["name"], each["state"], age, each["address"], each.get("version") or "unknown"))
+        rows.append((each["name"], each["state"], age, each["address"], each["version"] or "unknown"))
     print_text("\n")
-    has_versions = "version" in replicas[0]  # an agent before version 0.8 sends none
-    print_table(rows if has_versions else [row[:-1] for row in rows])
+    print_table(rows)
     if len(replicas) > MAX_LISTED_REPLICAS:
-        print_text(f"rostra {'status -format=json' if has_versions else 'node list'} shows all {len(replicas):,}.\n")
+        print_text(f"rostra status -format=json shows all {len(replicas):,}.\n")
 
 
 def _process_table(processes: Sequence[Mapping[str, Any]]) -> list[Sequence[str]]:

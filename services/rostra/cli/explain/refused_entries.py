@@ -11,10 +11,7 @@ NOT_SERVED: Final = 501
 
 
 def refused_entries(api: Api, service: str) -> Sequence[Mapping[str, str]]:
-    """Returns the refused registrations that concern the service.
-
-    An agent before version 0.5 reports none. A replica, which is a gateway without a node of its own, has none.
-    """
+    """Returns the refused registrations that concern the service. A replica, which is a gateway without a node, has none."""
     try:
         return list(api.get("/v1/agent/refused", "listing rejected registrations", list, {"service": service}, hints=False))
     except Refused as error:

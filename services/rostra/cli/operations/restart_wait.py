@@ -1,7 +1,7 @@
 """``rostra operator autopilot state -wait``: waits until the next server may be restarted.
 
 The leader notices some faults only after several seconds, so one healthy response proves nothing just after a restart. The same result must
-persist for ``STEADY_S``. Only routes that version 0.5 has are used, because an upgrade starts with such servers.
+persist for ``STEADY_S``.
 """
 
 import json

@@ -10,7 +10,7 @@ NODE_TAG: Final = "acls"
 
 
 class AccessMode(enum.Enum):
-    """The mode of a process. Only ``OFF`` and ``ON`` conflict with each other. ``UNKNOWN`` is the mode of an older version. The values
+    """The mode of a process. Only ``OFF`` and ``ON`` conflict with each other. ``UNKNOWN`` is for a peer that reports none. The values
     match the protobuf enum."""
 
     UNKNOWN = 0

@@ -68,7 +68,7 @@ def read_rules(text: str) -> Rules:
     if len(text) > MAX_LENGTH:
         raise BadRequest(f"Failed to parse ACL rules: the text is longer than {MAX_LENGTH} characters", field="Rules")
     try:
-        # ``read_hcl`` is not used, because it accepts JSON with comments. A server of an earlier version could not parse such a policy, and
+        # ``read_hcl`` is not used, because it accepts JSON with comments. A server of 0.12 could not parse such a policy, and
         # would remove all permissions from its tokens.
         table = read_json(_strict_json(text), about_comments=NO_COMMENTS) if text.lstrip().startswith("{") else read_blocks(text)
     except SyntaxProblem as problem:

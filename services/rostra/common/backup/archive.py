@@ -69,7 +69,7 @@ class Meta(msgspec.Struct, rename="pascal", kw_only=True, frozen=True):
     ``datacenter``, ``time`` or ``software``.
 
     Only a cluster that was started with ``-init`` has ``cluster_secrets``, which are the CA and the gossip keys. ``ancestors`` are
-    the clusters from which this one descends through restores; before version 0.5, only ``cluster_secrets`` lists them.
+    the clusters from which this one descends through restores; in old files, only ``cluster_secrets`` lists them.
     """
 
     format: str = FORMAT

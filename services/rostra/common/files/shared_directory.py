@@ -14,7 +14,7 @@ _ROLES: Final = ("gossip", "consensus", "local")
 
 def own_directory(data_dir: str) -> str:
     """Returns the directory for rostra's files: ``data_dir``, or the subdirectory ``SUBDIRECTORY`` if Consul has used ``data_dir``. If
-    rostra's files are already beside Consul's, they stay there, because version 0.2.0 used that layout."""
+    rostra's files are already beside Consul's, they stay there."""
     own = os.path.join(data_dir, SUBDIRECTORY)
     if os.path.isdir(own):
         return own

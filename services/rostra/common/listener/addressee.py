@@ -1,7 +1,7 @@
 """Guards against calls between roles that reach the wrong process (docs/design/processes.md#identity-checks).
 
 The caller adds metadata that names the role, node and cluster for which the call is meant, and the listener of any other process refuses
-the call. Calls without this metadata are served, and versions before 0.7 ignore it.
+the call. Calls without this metadata are served.
 """
 
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence

@@ -69,7 +69,7 @@ _OPTIONS: Final = (
     # 40 s.
     ("grpc.http2.min_ping_interval_without_data_ms", 5000),
     ("grpc.http2.max_pings_without_data", 0),  # by default gRPC sends only two
-    # Other clients and rostra 0.5 keep connections without calls. Every client permits the pings of a server.
+    # Other clients keep connections without calls. Every client permits the pings of a server.
     ("grpc.keepalive_permit_without_calls", 1),
 )
 KEEPALIVE_S: Final = (QUIET_S, PROBE_TIMEOUT_S)

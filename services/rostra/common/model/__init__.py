@@ -36,7 +36,6 @@
 ``commands``         registry: one row for each type of command, with the version level that it requires
 ``authors``          who caused a command
 ``maintenance``      maintenance orders from the leader to an agent
-``older_forms``      removes from commands the fields that the last release accepted but did not store
 ``consensus``        the replicated log as clients of ConsensusService see it
 ``cluster_ids``      the ID of a log that was renamed
 ``first_index``      the index at which a new log starts, so that indexes never decrease

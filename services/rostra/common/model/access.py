@@ -139,8 +139,7 @@ class AdmittedNode(Struct, frozen=True):
     renewed_ns: int
     invitation_id: str
     state: str
-    policies: tuple[Link, ...] | None = ()
-    """The node's policies, or None if the server is too old to report them."""
+    policies: tuple[Link, ...] = ()
     is_edge: bool = False
     is_link: bool = False
 

@@ -57,7 +57,7 @@ MAPPINGS: Final = ("ClaimMappings", "ListClaimMappings")
 KEY_SOURCES: Final = ("JWTValidationPubKeys", "JWKSURL", "OIDCDiscoveryURL")
 
 FIRST_TEMPLATES: Final = frozenset({"builtin/service", "builtin/node", "builtin/dns"})
-"""The templated policies that version 0.2 knows. That version gives no permissions to a token with another one."""
+"""The templated policies of command level 2."""
 
 _ALLOWED: Final = "Only alphanumeric characters, '-' and '_' are allowed"
 _NAME: Final = re.compile(r"[A-Za-z0-9_-]+")
@@ -108,7 +108,7 @@ def check_access_record(record: AccessRecord) -> None:
 def level_of_record(record: AccessRecord) -> int:
     """Returns the command level (the version of the log format that all servers must understand) that the record's values require.
 
-    For example, version 0.2 refuses a backup with a "/" in the name of a policy. A replicated record with a newer template requires no
+    A replicated record with a newer template requires no
     level, because refusing it would block the replication of all others.
     """
     match record:
@@ -123,7 +123,7 @@ def level_of_record(record: AccessRecord) -> int:
         case AuthMethod(type="oidc") if "OIDCDisableUserInfo" in _decode_config(record):
             return 5
         case AuthMethod(type="oidc"):
-            return 4  # version 0.3 would show its client secret to tokens that may only read
+            return 4
         case AuthMethod():
             is_new = any(value and isinstance(value, list) for value in map(_decode_config(record).get, MAPPINGS))
     return 3 if is_new else 1

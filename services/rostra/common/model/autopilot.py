@@ -33,7 +33,7 @@ class AutopilotChange(Struct, frozen=True):
 
 class AutopilotServer(Struct, frozen=True):
     """One server as the leader sees it. ``last_contact_ms`` is None if the leader never heard from it. ``stable_since_ns`` is a Unix time.
-    ``reason`` says why it is not healthy; a leader before version 0.3 gives none."""
+    ``reason`` says why it is not healthy."""
 
     id: str
     name: str

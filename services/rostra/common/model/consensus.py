@@ -64,12 +64,12 @@ class CommittedEntry(Struct, frozen=True):
 
     @classmethod
     def of_no_op(cls, index: int, term: int, time_ns: int, data: bytes) -> CommittedEntry:
-        """Decodes a no-op entry. A leader before version 0.4 stores no date in it, because its log times are wall-clock times."""
+        """Decodes a no-op entry. One without a date is from an old log, whose times are wall-clock times."""
         return cls(index, term, time_ns, b"", int.from_bytes(data) if len(data) == DATE_BYTES else time_ns)
 
 
 def encode_date(wall_ns: int) -> bytes:
-    """Encodes the wall clock as the data of a no-op entry. Older versions store it without reading it."""
+    """Encodes the wall clock as the data of a no-op entry."""
     return wall_ns.to_bytes(DATE_BYTES) if wall_ns > 0 else b""
 
 
@@ -150,8 +150,7 @@ class Leadership(Struct, frozen=True):
     needs_no_leader: bool = False
     """Whether the server accepts reads and writes although there is no leader. This happens only with the log on etcd."""
     needed_index: int = 0
-    """A state that has applied this index is as fresh as ``last_contact_ms`` says. It is 0 if consensus does not report it, as up to
-    version 0.11."""
+    """A state that has applied this index is as fresh as ``last_contact_ms`` says."""
     has_diverged: bool = False
     """Whether the cluster has lost entries that this server has committed, so that its state is wrong. No leader is reported then."""
 

@@ -41,7 +41,7 @@ NO_BACKUP: Final = BackupPoint()
 
 
 def clock_index(wall_s: float) -> int:
-    """Returns the clock index for a Unix time. Version 0.6 starts every log there, and no log grows as fast as this index."""
+    """Returns the clock index for a Unix time. No log grows as fast as this index."""
     return min(max(int((wall_s - EPOCH_S) * INDEXES_PER_S), 1), MAX_BY_CLOCK)
 
 

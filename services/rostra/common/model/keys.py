@@ -15,11 +15,9 @@ from rostra.common.model.catalog import Check, Node, Service
 MAX_VALUE_BYTES: Final = 8 << 20
 """The largest value of a key, regardless of ``limits.kv_max_value_size``."""
 SMALL_VALUE_BYTES: Final = 512 * 1024
-"""The default of that setting, and the largest value in version 0.2. A larger value needs command level 3, a newer version of the command
-format that all servers must understand."""
+"""The default of that setting."""
 SMALL_COMMAND_BYTES: Final = (1 << 20) - 16 * 1024
-"""The largest encoded command, not counting its KV values. Version 0.2 accepts no larger command even with them, because its messages have
-at most 1 MiB."""
+"""The largest encoded command, not counting its KV values."""
 MAX_COMMAND_BYTES: Final = MAX_VALUE_BYTES + SMALL_COMMAND_BYTES
 """The largest encoded command."""
 

@@ -421,7 +421,7 @@ def consistency_from_proto(number: int) -> Consistency:
 
 
 def topic_to_proto(topic: Topic) -> catalog_stream_pb2.Topic:
-    if topic.kind is TopicKind.SERVICES and topic.name:  # a flag, because an older server ignores it and would refuse a name
+    if topic.kind is TopicKind.SERVICES and topic.name:
         return catalog_stream_pb2.Topic(kind=catalog_stream_pb2.TOPIC_KIND_SERVICES, with_instances=True)
     if topic.kind is TopicKind.KEY_NAMES:
         prefix, separator = prefix_and_separator(topic)

@@ -146,12 +146,12 @@ def token_from_proto(message: acl_pb2.AclToken) -> Token:
 
 
 def admitted_node_to_proto(node: AdmittedNode) -> acl_pb2.AdmittedNode:
-    return acl_pb2.AdmittedNode(**{**asdict(node), "policies": links_to_proto(node.policies or ())})
+    return acl_pb2.AdmittedNode(**{**asdict(node), "policies": links_to_proto(node.policies)})
 
 
-def admitted_node_from_proto(message: acl_pb2.AdmittedNode, *, lists_policies: bool = True) -> AdmittedNode:
+def admitted_node_from_proto(message: acl_pb2.AdmittedNode) -> AdmittedNode:
     fields = {name: getattr(message, name) for name in AdmittedNode.__struct_fields__}
-    fields["policies"] = links_from_proto(message.policies) if lists_policies else None
+    fields["policies"] = links_from_proto(message.policies)
     return AdmittedNode(**fields)
 
 

@@ -18,23 +18,22 @@ ROLE_TAG: Final = "role"
 SERVER_ROLE: Final = "rostra"
 CLIENT_ROLE: Final = "rostra-client"
 CLUSTER_TAG: Final = "cluster"
-"""The cluster that a member of the LAN pool belongs to. It is empty on a server that does not know its cluster yet. Versions before 0.4
-lack it."""
+"""The cluster that a member of the LAN pool belongs to. It is empty on a server that does not know its cluster yet."""
 RESTORED_TAG: Final = "was"
-"""On a server of a secure cluster, the ``CLUSTER_TAG`` of the lost cluster that it last restored. Versions before 0.12 lack it."""
+"""On a server of a secure cluster, the ``CLUSTER_TAG`` of the lost cluster that it last restored."""
 EXPECT_TAG: Final = "expect"
 """The ``bootstrap_expect`` of a server, if that is more than 1."""
 FIRST_START_S: Final = 60.0
 """How long a new server waits for the others without a warning. It cannot distinguish a late server from a wrong join address."""
 BOOTSTRAP_TAG: Final = "bootstrap"
-"""Set on a server with ``bootstrap``, and since version 0.9 on one with a ``bootstrap_expect`` of 1."""
+"""Set on a server with ``bootstrap``, or with a ``bootstrap_expect`` of 1."""
 DEV_JOIN_TAG: Final = "dev_join"
-"""The start time, in Unix milliseconds, of a dev server with join addresses. It is 1 in version 0.7, and earlier versions lack it."""
+"""The start time, in Unix milliseconds, of a dev server with join addresses."""
 ENGINE_TAG: Final = "engine"
-"""``engine=etcd`` on a server whose log is on etcd. Versions before 0.5 lack it."""
+"""``engine=etcd`` on a server whose log is on etcd."""
 ETCD: Final = "etcd"
 SERVER_HOST_TAG: Final = "rpc_host"
-"""The IP address of the server port, if it differs from the member's. Versions before 0.6 ignore it."""
+"""The IP address of the server port, if it differs from the member's."""
 
 
 class DatacenterHealth(Struct, frozen=True):
@@ -60,6 +59,8 @@ class Datacenter(Struct, frozen=True):
     """Changes when the link is replaced."""
     link_state: str = ""
     """The state of the connection to a linked cluster: the value of a ``LinkState``."""
+    refusal: str = ""
+    """Why a living server is missing in ``servers``."""
 
     @property
     def is_link(self) -> bool:
@@ -91,11 +92,6 @@ def host_in(member: Member, tag: str) -> str:
 def server_address(member: Member) -> str:
     """Returns HOST:PORT of the server's gRPC port, 8300 by default."""
     return host_port(host_in(member, SERVER_HOST_TAG), member.tags["port"])
-
-
-def reads_host_tags(tags: Mapping[str, str]) -> bool:
-    """Whether the agent's version (0.6 or later) can reach a server whose ports are on a different host than its gossip."""
-    return not tags.get("build", "").startswith(("0.1.", "0.2.", "0.3.", "0.4.", "0.5."))
 
 
 def is_server(tags: Mapping[str, str], datacenter: str) -> bool:

@@ -32,7 +32,6 @@ _SECOND_MACHINE: Final = (
     "Give the second machine a unique -node name. If its data directory is a copy, keep the copy, and start that machine as a new node "
     "with a new data directory. Then register its services again."
 )
-_VERSIONS_WITHOUT_TAG: Final = ("0.1.", "0.2.", "0.3.")
 
 
 class TroubleKind(Struct, frozen=True):
@@ -398,8 +397,3 @@ def awaits_restore(tags: Mapping[str, str]) -> bool:
 def reaches_no_server(tags: Mapping[str, str]) -> bool:
     """Whether a member with these tags reports ``NO_SERVER``."""
     return any(each.kind == NO_SERVER for each in troubles_in(tags))
-
-
-def reports_troubles(tags: Mapping[str, str]) -> bool:
-    """Whether the agent's version sets the tag. If it does not, a missing tag means nothing."""
-    return not tags.get("build", "").startswith(_VERSIONS_WITHOUT_TAG)

@@ -22,8 +22,7 @@ VIRTUAL_END: Final = VIRTUAL_PREFIX + "."
 VIRTUAL_KEY: Final = "rostra-agentless"
 VIRTUAL_META: Final[Mapping[str, str]] = frozendict({**EXTERNAL_NODE, VIRTUAL_KEY: "true"})
 VIRTUAL_LEVEL: Final = 7
-"""The version of the command format (the "level") that all servers must understand before a service may be registered on a virtual node. An
-older leader has no TTL timers."""
+"""The version of the command format (the "level") that all servers must understand before a service may be registered on a virtual node."""
 NO_RUNNER: Final = (
     f"{NOT_RUN}there is no passing runner; set external_checks.enabled and external_checks.allow on the servers, "
     "and with ACLs also external_checks.token. A server runs no external checks unless it has the local role, in a process with "

@@ -19,7 +19,6 @@ from rostra.common.model.access import (
     AccessKind,
     AccessRecord,
     AdmittedNode,
-    AuthMethod,
     Expansion,
     Invitation,
     Link,
@@ -43,7 +42,6 @@ from rostra.common.model.proto_access import (
 from rostra.common.role_clients.access_replication import AccessReplicationClient
 from rostra.common.role_clients.calls import RetryPolicy, ServerClient
 from rostra.common.role_clients.catalog import DEFAULT, ReadOptions, Result, blocking_s, options_to_proto, result_from
-from rostra.errors import Unsupported
 from rostra.v1 import acl_pb2
 from rostra.v1.acl_pb2_grpc import AclServiceStub
 
@@ -57,17 +55,12 @@ class AccessClient(ServerClient):
 
     async def bootstrap(self, secret: str = "") -> Token:
         """Creates the first management token, with this secret or a random one. Raises ``PermissionDenied`` if ACLs are already
-        bootstrapped, and ``Unsupported`` if a server that handles the request does not support a given secret."""
+        bootstrapped."""
         if not secret:
             response = await self._call("BootstrapAcl", acl_pb2.BootstrapAclRequest(), RetryPolicy.NEVER)
             return token_from_proto(response.token)
         request = acl_pb2.BootstrapAclWithSecretRequest(secret_id=secret)
-        try:
-            return token_from_proto((await self._call("BootstrapAclWithSecret", request, RetryPolicy.NEVER)).token)
-        except Unsupported as error:
-            raise Unsupported(
-                f"BootstrapSecret requires servers that support it and have access control enabled; nothing was changed: {error}"
-            ) from None
+        return token_from_proto((await self._call("BootstrapAclWithSecret", request, RetryPolicy.NEVER)).token)
 
     async def resolve(self, secret: str) -> tuple[Token, Sequence[Policy], Sequence[Role]]:
         """Returns the token that has this secret (with the secret omitted), the policies of the token and of its roles, and the roles.
@@ -77,19 +70,15 @@ class AccessClient(ServerClient):
         return token_from_proto(response.token), [*map(policy_from_proto, response.policies)], [*map(role_from_proto, response.roles)]
 
     async def own_token(self, secret: str, options: ReadOptions = DEFAULT) -> Result[Token]:
-        """Returns the token that has this secret, with the secret omitted. Raises ``PermissionDenied``. A server of version 0.2 does not
-        wait for a change."""
+        """Returns the token that has this secret, with the secret omitted. Raises ``PermissionDenied``."""
         request = acl_pb2.ResolveAclTokenRequest(secret_id=secret, options=options_to_proto(options))
         response = await self._call("ResolveAclToken", request, wait_s=blocking_s(options))
-        response.meta.index = response.meta.index or response.index
         return result_from(token_from_proto(response.token), response.meta)
 
     async def expanded(self, accessor_id: str, options: ReadOptions = DEFAULT) -> Result[tuple[Token, Expansion]]:
         """Returns a token together with the records that determine its permissions. Raises ``NotFound``."""
         request = acl_pb2.GetAclRecordRequest(options=options_to_proto(options), kind=acl_pb2.ACL_KIND_TOKEN, id=accessor_id, expanded=True)
         response = await self._call("GetAclRecord", request, wait_s=blocking_s(options))
-        if not response.HasField("expansion"):
-            raise Unsupported("the server does not support expanded tokens: upgrade it")
         return result_from((token_from_proto(response.record.token), expansion_from_proto(response.expansion)), response.meta)
 
     async def set(self, record: AccessRecord, *, create: bool, ttl_ns: int = 0) -> tuple[AccessRecord, Sequence[str]]:
@@ -99,11 +88,6 @@ class AccessClient(ServerClient):
         response = await self._call("SetAclRecord", request, RetryPolicy.NEVER)
         stored = access_record_from_proto(response.record)
         await self._catch_up(stored.modify_index)
-        if _field_dropped_by_0_2(stored) != _field_dropped_by_0_2(record):
-            return stored, [
-                *response.warnings,
-                "Name or TokenNameFormat was not stored, because the server does not support it: upgrade the server",
-            ]
         return stored, response.warnings
 
     async def clone(self, accessor_id: str, description: str = "") -> Token:
@@ -123,19 +107,12 @@ class AccessClient(ServerClient):
             policies=links_to_proto(terms.policies),
         )
         response = await self._call("CreateInvitation", request, RetryPolicy.NEVER)
-        if terms.for_edges and not response.token.invitation.for_edges:
-            await self.delete(AccessKind.TOKEN, response.token.accessor_id)
-            raise Unsupported("not all servers support invitations for replicas yet: upgrade them")
-        if terms.policies and not response.token.invitation.policies:
-            await self.delete(AccessKind.TOKEN, response.token.accessor_id)
-            raise Unsupported("not all servers support invitations with a policy yet: upgrade them")
         return token_from_proto(response.token), response.text
 
     async def admitted_nodes(self, *, only_edges: bool = False) -> Sequence[AdmittedNode]:
         """Returns the nodes that were admitted to a secure cluster, sorted by name. With ``only_edges``, returns only replicas."""
         pages = self._pages("ListAdmittedNodes", acl_pb2.ListAdmittedNodesRequest(only_edges=only_edges))
-        nodes = {each.name: (each, page.lists_policies) async for page in pages for each in page.nodes if each.is_edge or not only_edges}
-        return [admitted_node_from_proto(each, lists_policies=listed) async for each, listed in in_slices(nodes.values())]
+        return [admitted_node_from_proto(each) async for page in pages for each in page.nodes]
 
     async def set_node_policies(self, name: str, policies: Sequence[Link]) -> AdmittedNode:
         """Replaces the policies of an admitted node. Raises ``NotFound``, and ``BadRequest`` for a policy that a node may not get."""
@@ -244,8 +221,3 @@ class AccessClient(ServerClient):
         if not self._datacenter:
             await self._servers.catch_up(index)
         return index
-
-
-def _field_dropped_by_0_2(record: AccessRecord) -> str:
-    """Returns the value of the record's field that a server of version 0.2 does not store."""
-    return record.name if isinstance(record, Token) else record.token_name_format if isinstance(record, AuthMethod) else ""

@@ -76,7 +76,7 @@ class AgentClient:
             request = agent_pb2.ListLocalServicesRequest(paged=True, after=after, service_id=service_id, service_name=name)
             return response_of(self._stub.ListLocalServices(request, timeout=timeout_s or self._limit_s))
 
-        pages = all_pages(fetch_page, lambda response: str(response.services[-1].id))
+        pages = all_pages(fetch_page)
         return [service_from_proto(service) async for response in pages for service in response.services]
 
     async def wait_for_service(self, known: Service, wait_s: float) -> Service:
@@ -94,7 +94,7 @@ class AgentClient:
             request = agent_pb2.ListLocalChecksRequest(paged=True, after=after, concerning=concerning)
             return response_of(self._stub.ListLocalChecks(request, timeout=timeout_s or self._limit_s))
 
-        pages = all_pages(fetch_page, lambda response: str(response.checks[-1].check_id))
+        pages = all_pages(fetch_page)
         return [check_from_proto(check) async for response in pages for check in response.checks]
 
     async def list_refused(self, service_name: str = "") -> Sequence[RefusedEntry]:

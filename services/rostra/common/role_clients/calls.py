@@ -128,9 +128,8 @@ class ServerClient:
     ) -> AsyncIterator[Any]:
         """Calls a paged list method like ``_call``, and yields its pages. Only the request for the first page blocks.
 
-        A server of version 0.4 returns the whole list, even if the client fails over to it at a later page, so the caller must expect
-        duplicates. The index of the first page is lowered to the lowest index of all pages, so that a blocking query with that index misses
-        no change if a later page came from a lagging server.
+        The index of the first page is lowered to the lowest index of all pages, so that a blocking query with that index misses no change
+        if a later page came from a lagging server.
         """
         request.paged = True
 

@@ -169,7 +169,7 @@ class CatalogClient(ServerClient):
         return KeyChange(done.members, done.responses, dict(done.errors))
 
     async def describe_wan_pool(self) -> tuple[Sequence[str], Mapping[str, Coordinate]]:
-        """Returns the datacenters in the WAN pool, and the coordinates of its members. Servers before version 0.7 send no coordinates."""
+        """Returns the datacenters in the WAN pool, and the coordinates of its members."""
         response = await self._call("ListDatacenters", catalog_pb2.ListDatacentersRequest(wan_pool=True), RetryPolicy.AT_EACH_SERVER)
         return tuple(response.datacenters), {each.name: coordinate_from_proto(each.coordinate) for each in response.coordinates}
 

@@ -37,7 +37,7 @@ from rostra.common.role_clients.streams import BidiStream, milliseconds
 from rostra.common.rpc.hello import check_hello, make_hello
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.status import error_from_detail, error_from_rpc, require_decoded
-from rostra.errors import Conflict, RostraError, Unsupported
+from rostra.errors import Conflict, RostraError
 from rostra.v1 import common_pb2, consensus_pb2, raft_pb2
 from rostra.v1.consensus_pb2_grpc import ConsensusServiceStub
 
@@ -152,10 +152,7 @@ class ConsensusClient:
 
     async def disputed_failures(self, names: Iterable[str]) -> set[str]:
         """Returns the members among ``names`` whose failure the other servers do not confirm."""
-        try:
-            return set((await _call(self._stub.ConfirmFailures, consensus_pb2.ConfirmFailuresRequest(names=names), HOLD_S)).disputed)
-        except Unsupported:  # consensus before version 0.7
-            return set()
+        return set((await _call(self._stub.ConfirmFailures, consensus_pb2.ConfirmFailuresRequest(names=names), HOLD_S)).disputed)
 
     async def add_learner(self, member: RaftMember, *, only_at_index: int = 0, timeout_s: float = HOLD_S) -> int:
         """Adds a member without a vote, or changes its address. Returns the index of the configuration that has it. ``only_at_index``,

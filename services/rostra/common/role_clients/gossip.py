@@ -179,7 +179,7 @@ class GossipClient:
             request = gossip_pb2.ListMembersRequest(pool=_pool(pool), status=wanted, paged=True, after=after, name=name)
             return response_of(self._stub.ListMembers(request, timeout=timeout_s or HOLD_S))
 
-        async for response in all_pages(fetch_page, lambda response: str(response.members[-1].name)):
+        async for response in all_pages(fetch_page):
             members += map(member_from_proto, response.members)
             settled = response.settled
         return members, settled
@@ -316,7 +316,7 @@ class GossipClient:
             request = gossip_pb2.ListCoordinatesRequest(pool=_pool(pool), paged=True, after=after, name=name)
             return response_of(self._stub.ListCoordinates(request, timeout=timeout_s))
 
-        async for response in all_pages(fetch_page, lambda response: str(response.coordinates[-1].name)):
+        async for response in all_pages(fetch_page):
             found |= coordinates_from_proto(response.coordinates)
         return found
 

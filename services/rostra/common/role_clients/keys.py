@@ -15,9 +15,8 @@ from rostra.common.model.proto_keys import key_value_from_proto, transaction_res
 from rostra.common.model.selections import InProcessLists
 from rostra.common.model.small_reads import InProcessReads
 from rostra.common.role_clients.calls import RetryPolicy, ServerChoice, ServerClient, converted
-from rostra.common.rpc.caller import TOKEN
 from rostra.common.tracing.steps import TRACES, as_step_of_each
-from rostra.errors import PermissionDenied, Unavailable, Unsupported
+from rostra.errors import PermissionDenied, Unavailable
 from rostra.v1 import common_pb2, keys_pb2
 from rostra.v1.keys_pb2_grpc import KeyValueServiceStub
 
@@ -75,22 +74,12 @@ class KeyValueClient(ServerClient):
         for each in wanted[len(keys) :]:
             assert isinstance(each, KeyPrefix), "prefixes follow the keys"
             request.prefixes.add(prefix=each.prefix, names_only=each.names_only, separator=each.separator)
-        try:
-            response = await self._call("GetKeys", request)
-        except PermissionDenied:
-            if not tokens:
-                raise
-            return FoundKeys([None] * len(wanted), Contact())  # an older server has refused the task's token
-        if request.prefixes and not response.by_own_tokens:
-            return FoundKeys([None] * len(wanted), Contact())  # an older server has ignored the prefixes
+        response = await self._call("GetKeys", request)
         if not response.results:
             raise Unavailable("the catalog's response contains no key")
         found = [_found(each) for each in response.results]
         if not tokens and None in found:
             raise PermissionDenied(response.results[found.index(None)].refusal)
-        # A server of version 0.2 authorizes all keys with the call's token, so only the results that were wanted for that token are valid.
-        if tokens and not response.by_own_tokens:
-            found = [each if secret == TOKEN.get() else None for each, secret in zip(found, tokens, strict=False)]
         return FoundKeys(found, _contact(response.meta))
 
     async def list(
@@ -181,15 +170,11 @@ class KeyValueClient(ServerClient):
             operation.verb is KeyVerb.GET_TREE for operation in transaction.operations
         ):
             request = keys_pb2.StreamTransactionRequest(transaction=message, consistency=level)
-            try:
-                first, others = await self._stream("StreamTransaction", request, is_often_short=True)
-            except Unsupported:
-                pass  # a server of an older version responds in one message, or says that the results are too large
-            else:
-                async with aclosing(converted(_result, others, first)) as parts:
-                    async for part in parts:
-                        yield part
-                return
+            first, others = await self._stream("StreamTransaction", request, is_often_short=True)
+            async with aclosing(converted(_result, others, first)) as parts:
+                async for part in parts:
+                    yield part
+            return
         yield _result(await self._call("Transact", keys_pb2.TransactRequest(transaction=message, consistency=level)))
 
 

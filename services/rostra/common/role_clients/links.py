@@ -39,7 +39,7 @@ class LinkOffer(Struct, frozen=True):
 
 
 class LinkClient(ServerClient):
-    """Creates, lists and removes links. A server before version 0.7 responds with ``Unsupported``."""
+    """Creates, lists and removes links."""
 
     stub = LinkServiceStub
 

@@ -15,7 +15,7 @@ from rostra.common.model.catalog import Revived
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.calls import RetryPolicy, ServerClient, converted, request_header
 from rostra.common.rpc.status import error_from_rpc, require_decoded
-from rostra.errors import Unavailable, Unsupported
+from rostra.errors import Unavailable
 from rostra.v1 import common_pb2, snapshot_pb2
 from rostra.v1.snapshot_pb2_grpc import SnapshotServiceStub
 
@@ -43,7 +43,7 @@ class SnapshotClient(ServerClient):
     ) -> SavedSnapshot:
         """Requests a snapshot, and returns when its first data is available.
 
-        With ``may_seal``, a server that has a backup key encrypts the file. A server of version 0.2 ignores ``in_consuls_format``.
+        With ``may_seal``, a server that has a backup key encrypts the file.
         """
         request = snapshot_pb2.SaveSnapshotRequest(
             consistency=common_pb2.Consistency.ValueType(consistency.value), in_consuls_format=in_consuls_format, may_seal=may_seal
@@ -111,12 +111,7 @@ class SnapshotClient(ServerClient):
         try:
             first.header.CopyFrom(request_header(self._datacenter, hold_s))
             await _write(call, first)
-            response = await _next(call)
-            if first.HasField("revived") and response is not None and not response.accepted.knows_revived:
-                raise Unsupported(
-                    "nothing was restored: not all servers support restoring policies, roles, auth methods or binding rules by name yet; "
-                    "upgrade them"
-                )
+            await _next(call)
         except BaseException:
             call.cancel()
             raise

@@ -43,7 +43,7 @@ OPTIONS: Final = (
     ("grpc.keepalive_timeout_ms", 10_000),
     ("grpc.http2.ping_timeout_ms", 10_000),
     ("grpc.http2.max_pings_without_data", 0),
-    # A connection without calls is closed, because etcd and rostra 0.5 permit no pings on it. gRPC checks once per interval whether there
+    # A connection without calls is closed, because etcd permits no pings on it. gRPC checks once per interval whether there
     # was a call, so it closes the connection within twice this time. The next call connects again.
     ("grpc.client_idle_timeout_ms", QUIET_S * 1000 // 2),
     ("grpc.http2.bdp_probe", 0),

@@ -21,8 +21,8 @@ PAGE_BYTES: Final = 128 * 1024
 CLIENT_BYTES: Final = 4 << 20
 """The largest message that gRPC clients take by default."""
 RAISED_BYTES: Final = MAX_RESPONSE_BYTES
-"""The largest message that a listener sends. The lists that version 0.4 sent up to this size still have this limit instead of
-``CLIENT_BYTES``, for clients that have raised their own receive limit."""
+"""The largest message that a listener sends. Some unpaged lists have this limit instead of ``CLIENT_BYTES``,
+ for clients that have raised their own receive limit."""
 OTHER_FIELDS_BYTES: Final = 1024
 """The room for the other fields of a response."""
 CHUNK: Final = 16
@@ -103,7 +103,7 @@ class Page:
                 return
 
     def _cursor(self, key: PageKey) -> str:
-        """Returns the key itself as the cursor, because callers of the lists that had pages in version 0.4 pass a name or an ID."""
+        """Returns the key itself as the cursor, because callers of these lists may pass a name or an ID."""
         assert isinstance(key, str)
         return key
 
@@ -169,15 +169,12 @@ def entries_after[K, R](next_chunk: Callable[[K], Sequence[tuple[K, R]]], after:
         after = chunk[-1][0]
 
 
-async def all_pages(fetch_page: Callable[[str], Awaitable[Any]], last: Callable[[Any], str] | None = None) -> AsyncIterator[Any]:
-    """Yields the responses of ``fetch_page``, which takes the cursor, until the last page. For some lists, a server of version 0.4 sends
-    the flag ``more`` instead of a cursor. The function ``last`` then makes the cursor: it returns the name of the last entry of a
-    response."""
+async def all_pages(fetch_page: Callable[[str], Awaitable[Any]]) -> AsyncIterator[Any]:
+    """Yields the responses of ``fetch_page``, which takes the cursor, until the last page."""
     after = ""
     while True:
         response = await fetch_page(after)
         yield response
-        after = last(response) if last is not None and response.more else response.next
-        if not after:
+        if not (after := response.next):
             return
         await TimeSlice().next()  # a page takes some milliseconds, so other tasks must run in between

@@ -1,7 +1,7 @@
 """The reasons in ``google.rpc.ErrorInfo`` (docs/reference/grpc-rules.md#error-reasons). Applications depend on these names.
 
-A reason is derived from the code, text and ``ErrorDetail.kind`` that every version sends. It is therefore the same after forwarding, in a
-batch, and from an older server.
+A reason is derived from the code, text and ``ErrorDetail.kind`` that every version sends. It is therefore the same after forwarding, and in
+a batch.
 """
 
 from typing import Final

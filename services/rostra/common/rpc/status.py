@@ -74,8 +74,6 @@ NO_RESPONSE: Final = "the server did not answer in time (i/o timeout)"
 """The text of a timeout. Consul's clients recognize "i/o timeout" and "connection reset": the request may have been applied, and they retry
 it if that is harmless."""
 
-_TOO_LARGE: Final = re.compile(r"larger than max \((\d+) vs\. (?:1048576|4194304)\)")
-"""Matches gRPC's error for a message over one of the size limits of version 0.2."""
 
 _FROM_STATUS: Final[dict[grpc.StatusCode, type[errors.RostraError]]] = {
     grpc.StatusCode.INVALID_ARGUMENT: errors.BadRequest,
@@ -170,8 +168,6 @@ def error_from_detail(detail: common_pb2.ErrorDetail) -> errors.RostraError:
             return errors.NoLeader(detail.message)
         case "NoServers":
             return errors.NoServers(detail.tried)
-        case "Timeout" if detail.message == "Deadline Exceeded":  # an older server forwards gRPC's text
-            return errors.Timeout(NO_RESPONSE)
         case "PermissionDenied" | "NotFound" | "NoPath" | "NotReady" | "Refused" | "UnknownOutcome" | "Resync" | "Timeout" | "Unsupported":
             kind: type[errors.RostraError] = getattr(errors, detail.kind)
             return kind(detail.message)
@@ -284,8 +280,6 @@ def _error_from_status(code: grpc.StatusCode, details: str) -> errors.RostraErro
         return errors.NotConnected(found["where"], found["why"])
     kind = _FROM_STATUS.get(code, errors.Unavailable)
     match code:
-        case grpc.StatusCode.RESOURCE_EXHAUSTED if (large := _TOO_LARGE.search(details)) is not None:
-            return errors.Unsupported(f"a message of {large[1]} bytes exceeds the other process's size limit, which is that of version 0.2")
         case grpc.StatusCode.DEADLINE_EXCEEDED:
             return kind(NO_RESPONSE)
         case grpc.StatusCode.UNAVAILABLE if "resol" in details:

@@ -15,7 +15,6 @@ RENEWS_TAG: Final = "cert_renews"
 FOR_CONSENSUS: Final = ("internal_rpc", "etcd")
 """The certificate uses without which a server cannot take part in the cluster."""
 _VALUE: Final = re.compile(r"([0-9]{1,12}):([a-z_]+)")
-_WITHOUT_TAGS: Final = ("0.1.", "0.2.")
 
 
 class ExpiringCertificate(NamedTuple):
@@ -33,8 +32,3 @@ def expiring_certificates(tags: Mapping[str, str]) -> list[ExpiringCertificate]:
     """Returns the certificates that a member's tags report, earliest expiry first. Ignores malformed values."""
     values = (_VALUE.fullmatch(value) for name, value in tags.items() if name.startswith(PREFIX))
     return sorted({ExpiringCertificate(int(value[1]), value[2]) for value in values if value})
-
-
-def reports_certificates(tags: Mapping[str, str]) -> bool:
-    """Whether the agent's version sets these tags. If not, their absence means nothing."""
-    return not tags.get("build", "").startswith(_WITHOUT_TAGS)

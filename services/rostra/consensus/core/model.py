@@ -61,8 +61,7 @@ class HardState(msgspec.Struct, frozen=True):
 
     ``promise_s`` is the longest time for which this store may have promised a leader to grant no vote. After a restart it grants none for
     that long. ``commit_index`` may be too low. It lets a restarted server deliver entries before it hears from a leader.
-    ``common_level`` is the last common command level that a leader has sent (``AppendRequest``). Versions before 0.3 skip it, and forget
-    it.
+    ``common_level`` is the last common command level that a leader has sent (``AppendRequest``).
     """
 
     term: int = 0

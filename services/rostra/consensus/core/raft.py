@@ -58,6 +58,7 @@ from rostra.consensus.core.ready import Options, Ready
 from rostra.consensus.core.retention import compaction_index
 from rostra.consensus.core.timing import LEARNER_TIMEOUT_S, READ_FALLBACK_S, Timing
 from rostra.errors import Busy, Conflict, NotFound, NotLeader, NotReady, Unsupported
+from rostra.version import OLDEST_LEVEL
 
 
 class Role(enum.Enum):
@@ -329,21 +330,16 @@ class Core:
             if peer.node_id == node_id:
                 progress.awaited_index = max(progress.awaited_index, index)
 
-    @property
-    def known_level(self) -> int:
-        """A level that all members understand, as far as this server knows."""
-        return max(self.configuration.level, self._common_level)
-
     def require_level(self, level: int, now: float) -> None:
         """Must be called before commands of that level are proposed. The first time, every member must have reported to this server, or to
-        an earlier leader, that it understands the level. An entry before the commands then raises the level of the cluster, and versions
-        that do not understand it can no longer take part."""
+        an earlier leader, that it understands the level, unless every supported version does. An entry before the commands then raises
+        the level of the cluster, and versions that do not understand it can no longer take part."""
         self._require_active_leadership()
         if level <= self.configuration.level:
             return
         if level > self.options.command_level:
             raise Unsupported(f"command level {level} is not supported: the leader supports only level {self.options.command_level}")
-        for peer in self._progress:
+        for peer in self._progress if level > OLDEST_LEVEL else ():
             member = self.configuration.by_id.get(peer)
             name = peer.node_id if member is None else member.node_name or peer.node_id
             understood = self._levels.get(peer)
@@ -956,8 +952,7 @@ class Core:
         promise_s = self._on_leader_contact(request.sender, now)
         self._held_grant.on_append(request.term, request.round, request.grant, now)
         self._common_level = request.common_level
-        # Heartbeats of a leader up to version 0.11 announce only what this server has acknowledged. Its appends announce more.
-        self._announced_index = request.needed_index or max(self._announced_index, request.commit_index, previous + len(entries))
+        self._announced_index = request.needed_index
         self.wall.on_peer_clock(request.sender, request.clock_ms, now)
         if entries and self.log.unstable_bytes > self.options.max_unstable_bytes:
             return  # The disk is too slow. Dropping the append is safe, since the leader repeats it.

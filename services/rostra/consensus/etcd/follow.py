@@ -4,7 +4,7 @@ Batches also arrive in the responses to writes and reads, often before the watch
 whichever way it arrives.
 
 A *batch* is a run of entries under one etcd key. ``state.is_current`` is whether the local copy has been read to the end. ``Behind`` means
-that it must be read again, ``Unproven`` that an older version wrote a batch without naming its predecessor, and ``Restored`` that etcd has
+that it must be read again, ``Unproven`` that a stored batch does not name its predecessor, and ``Restored`` that etcd has
 lost entries that this server has. A *command level* is a version of the command set.
 """
 

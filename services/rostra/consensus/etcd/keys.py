@@ -31,8 +31,8 @@ class Batch(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     - ``nonce``: identifies the batch. It is the same in every attempt to append it, and so shows whether an attempt succeeded.
     - ``level``: the command level. A server that does not understand this level must not accept the batch.
-    - ``clock_ms``: the wall clock of the server that created the batch. Versions before 0.4 ignore it.
-    - ``after``: the nonce of the previous batch. Versions before 0.5 neither read nor write it.
+    - ``clock_ms``: the wall clock of the server that created the batch.
+    - ``after``: the nonce of the previous batch. Old batches lack it.
     """
 
     nonce: bytes

@@ -24,11 +24,13 @@ from rostra.consensus.etcd.access import Access
 from rostra.consensus.etcd.failures import Forbidden, OutOfSpace
 from rostra.consensus.etcd.follow import Follower
 from rostra.consensus.etcd.keys import Leader, Server, decode_record, encode_record
+from rostra.consensus.etcd.levels import raise_level
 from rostra.consensus.etcd.methods import delete, get, is_unchanged, put, transaction
 from rostra.consensus.etcd.servers.cluster_guard import ClusterGuard
 from rostra.consensus.etcd.write import Writer
-from rostra.errors import Conflict, RostraError
+from rostra.errors import Conflict, RostraError, TooOld
 from rostra.etcd import wire_pb2
+from rostra.version import OLDEST_LEVEL
 
 log = logging.getLogger("rostra.consensus")
 
@@ -102,6 +104,8 @@ class LeaseHolder:
                     await self._revoke_lease()
                 except Conflict:
                     raise
+                except TooOld as error:
+                    self._report("waiting for an old server to stop", error)
                 except RostraError as error:
                     self._report("failed to obtain a lease from etcd", error)
                     if isinstance(error, OutOfSpace):
@@ -122,6 +126,7 @@ class LeaseHolder:
         while not state.is_admitted and not guard.may_use_log:
             await guard.wait_for_change(KEEP_ALIVE_S)
             await self._follower.read_to_end(LEASE_S)  # nothing else shows whether etcd responds
+        await raise_level(state, self._access, OLDEST_LEVEL, self.own.level)  # fails beside an old server, and keeps such servers out
         if self.own.node_id not in state.servers and guard.has_met(state.servers.values()):
             self._admit()
 

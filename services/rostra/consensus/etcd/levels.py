@@ -1,14 +1,15 @@
 """Raises the command level of the log in etcd when a command first needs a higher one (docs/design/versions.md).
 
-The level is the version of the command format that every server must understand. Each batch records it. So a server of an older version
-that joins at the same moment never applies a command that it does not understand: it exits with a message instead.
+The level is the version of the command format that every server must understand. Each batch records it, so a server that joins at the
+same moment never applies a command that it does not understand: it exits with a message instead.
 """
 
 from rostra.consensus.etcd.access import Access
 from rostra.consensus.etcd.keys import Cluster, decode_record, encode_record
 from rostra.consensus.etcd.methods import get, is_unchanged, put, transaction
 from rostra.consensus.etcd.state import State
-from rostra.errors import NotReady, Unsupported
+from rostra.errors import NotReady, TooOld, Unsupported
+from rostra.version import OLDEST_LEVEL, too_old_message
 
 
 async def raise_level(state: State, access: Access, level: int, supported_level: int) -> None:
@@ -19,6 +20,8 @@ async def raise_level(state: State, access: Access, level: int, supported_level:
         if level > supported_level:
             raise Unsupported(f"command level {level} is not supported: this server supports only level {supported_level}")
         for server in state.servers.values():
+            if server.level < OLDEST_LEVEL:
+                raise TooOld(too_old_message(f"server {server.name}"))
             if server.level < level:
                 raise Unsupported(f"command level {level} is not supported: server {server.name} supports only level {server.level}")
         cluster = Cluster(state.cluster.id, level)

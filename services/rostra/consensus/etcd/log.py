@@ -38,7 +38,7 @@ class Behind(Exception):
 
 
 class Unproven(Behind):
-    """It is not proven that a batch follows this server's log, because a version before 0.5 wrote it without the nonce of its predecessor.
+    """It is not proven that a batch follows this server's log, because it was stored without the nonce of its predecessor.
     Only a read with the ``has_last`` condition can prove it."""
 
 

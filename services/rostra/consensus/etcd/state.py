@@ -3,8 +3,8 @@
 It does no I/O. ``Follower`` feeds it with the pages of a catch-up and with watch events, and this module verifies that they continue the
 local log. The *metadata keys* are all keys except the log batches and the snapshot data.
 
-A *batch* is a run of entries under one key. It has a random ID (``nonce``), and names that of its predecessor (``after``) unless a version
-before 0.5 wrote it. A *catch-up* reads the log to its end, in pages of batches. The log is *trimmed* when the entries that a snapshot
+A *batch* is a run of entries under one key. It has a random ID (``nonce``), and names that of its predecessor (``after``) unless it is
+an old one. A *catch-up* reads the log to its end, in pages of batches. The log is *trimmed* when the entries that a snapshot
 covers are deleted. ``Behind`` is raised when a new catch-up is needed.
 """
 

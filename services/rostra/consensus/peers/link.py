@@ -40,6 +40,8 @@ class PeerAccess(Protocol):
 
     def hello(self) -> common_pb2.Hello: ...
 
+    async def check_version(self, hello: common_pb2.Hello) -> None: ...
+
     def pause_s(self, failures: int) -> float: ...
 
 
@@ -49,9 +51,11 @@ class PeerStream[Request, Response](BidiStream[Request, Response]):
     def __init__(self, peer: PeerId, method: Any, *opening: Request) -> None:
         super().__init__(method, *opening)
         self._node_id = peer.node_id
+        self.hello = common_pb2.Hello()
 
     def _accept(self, message: Any) -> None:
         super()._accept(message)
+        self.hello = message.hello
         if message.hello.node.id != self._node_id:
             raise Unavailable(f"the address belongs to the {self.peer}")
 
@@ -103,6 +107,7 @@ class Link:
                     raise Unavailable("the peer's address is unknown")
                 stub = RaftServiceStub(channel)
                 async with ExchangeStream(self._peer, stub.Exchange, raft_pb2.ExchangeRequest(hello=self._peers.hello())) as stream:
+                    await self._peers.check_version(stream.hello)
                     failures = 0
                     self._report(address, connected=True)
                     await self._pump(stream)

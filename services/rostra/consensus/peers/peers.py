@@ -32,10 +32,11 @@ from rostra.consensus.service.convert import peer_to_proto, snapshot_header
 from rostra.consensus.service.proposals import Outcome
 from rostra.consensus.service.tickets import TICKET_KEY, TicketCheck, Tickets
 from rostra.consensus.storage.snapshots import SnapshotStore
-from rostra.errors import NotLeader, Unavailable
+from rostra.errors import NotLeader, TooOld, Unavailable
 from rostra.v1 import common_pb2, consensus_pb2, raft_pb2
 from rostra.v1.consensus_pb2_grpc import ConsensusServiceStub
 from rostra.v1.raft_pb2_grpc import RaftServiceStub
+from rostra.version import OLDEST_LEVEL, too_old_message
 
 if TYPE_CHECKING:
     from rostra.v1.consensus_pb2_grpc import ConsensusServiceAsyncStub
@@ -204,6 +205,14 @@ class Peers:
         """Returns the status of a known server, using the persistent connection to it."""
         return await _await_rpc(self._consensus_stub(peer).GetStatus(consensus_pb2.ConsensusServiceGetStatusRequest(), timeout=timeout_s))
 
+    async def check_version(self, hello: common_pb2.Hello) -> None:
+        """Raises ``TooOld`` unless Raft may exchange messages with the sender of ``hello``, and ``Unavailable`` if that is unknown."""
+        if hello.protocol_max < 2:  # 0.12 sends the same range as the releases before it
+            peer = next((each for each in self.book.members() if each.node_id == hello.node.id), PeerId(hello.node.id, ""))
+            request = consensus_pb2.ConsensusServiceGetStatusRequest()
+            status = await _await_rpc(self._consensus_stub(peer).GetStatus(request, timeout=CALL_TIMEOUT_S, wait_for_ready=True))
+            require_supported(f"server {hello.node.name}", status)
+
     def gossip_of(self, peer: PeerId) -> GossipClient:
         """Returns a client that reads the member list of a known server through its server port."""
         if (channel := self.channel(peer)) is None:
@@ -281,6 +290,12 @@ class Peers:
         """The delay before the next attempt to connect."""
         shortest, longest = RECONNECT_S
         return float(min(longest, shortest * 2 ** min(failures, 16)) * self.rng.uniform(0.5, 1.0))
+
+
+def require_supported(server: str, status: consensus_pb2.ConsensusServiceGetStatusResponse) -> None:
+    """Raises ``TooOld`` if the server with this status is older than ``OLDEST_PEER``."""
+    if status.command_level < OLDEST_LEVEL:
+        raise TooOld(too_old_message(server))
 
 
 async def _await_rpc[T](call: Awaitable[T]) -> T:

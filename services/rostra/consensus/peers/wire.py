@@ -13,8 +13,7 @@ from rostra.errors import BadRequest
 from rostra.v1 import raft_pb2
 
 MAX_BATCH_BYTES: Final = 768 * 1024
-"""Maximum size of the entries in one message of a stream. A single append has at most 256 KiB, or one entry. So a message stays below
-the 1 MiB that version 0.2 accepts, unless it has a command of level 3."""
+"""Maximum size of the entries in one message of a stream. A single append has at most 256 KiB, or one entry."""
 
 
 def message_to_proto(message: Message, into: raft_pb2.RaftMessage | None = None) -> raft_pb2.RaftMessage:

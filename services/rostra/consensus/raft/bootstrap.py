@@ -11,8 +11,8 @@
 So two halves of a fleet that find each other late cannot start two clusters that share a server. If a proposer dies half-way, the next one
 completes its proposal instead of contradicting it. docs/design/bootstrap.md states the assumptions.
 
-A server's *command level* is the version of the command format that it understands, and so shows which bootstrap features it has;
-``common_level`` is the lowest one among the new members. A *joining dev agent* is a ``-dev`` server that was started with join addresses.
+``common_level`` is the lowest *command level* (version of the command format) among the new members. A *joining dev agent* is a ``-dev``
+server that was started with join addresses.
 """
 
 import asyncio
@@ -33,7 +33,7 @@ from rostra.common.files.durable import replace_file
 from rostra.common.rpc.status import error_from_rpc, require_decoded
 from rostra.consensus.core.configuration import Configuration
 from rostra.consensus.core.model import Member, PeerId, Suffrage
-from rostra.consensus.peers.peers import Peers
+from rostra.consensus.peers.peers import Peers, require_supported
 from rostra.consensus.raft.driver import Consensus
 from rostra.consensus.raft.servers import Server, Servers
 from rostra.consensus.raft.waiting import WaitLog
@@ -50,12 +50,6 @@ RETRY_S: Final = 0.25
 CALL_TIMEOUT_S: Final = 2.0
 CLUSTER_SEARCH_S: Final = 2.0
 """How long a server that may start a single-server cluster first searches gossip for an existing cluster."""
-JUMP_LEVEL: Final = 7
-"""From this command level on, restoring a backup can raise (*jump*) the log indexes of a running cluster."""
-ANY_EXPECT_LEVEL: Final = 7
-"""From this command level on, servers without ``-bootstrap-expect`` take part in a bootstrap."""
-FIRST_INDEX_LEVEL: Final = 6
-"""From this command level on, a log can start at an index above 1. An older server starts at 1, whatever it has promised."""
 WAS_ADMITTED: Final = "this server was admitted to an existing cluster, and starts no other"
 """The refusal of a server that has been a member of a secure cluster."""
 
@@ -169,7 +163,6 @@ class Bootstrapper:
         peers: Peers,
         expect: int,
         first_index: int,
-        first_index_without_jumps: int,
         own_address: str,
         servers: Servers,
         rng: random.Random,
@@ -179,8 +172,6 @@ class Bootstrapper:
         self._peers = peers
         self._expect = expect
         self._first_index = first_index
-        self._first_index_without_jumps = max(first_index, first_index_without_jumps)
-        """Used instead of ``_first_index`` if a server is below ``JUMP_LEVEL``, because a later restore then cannot raise the indexes."""
         self._own_address = own_address
         self._rng = rng
         self._servers = servers
@@ -300,22 +291,15 @@ class Bootstrapper:
         own = Server(store.node_id, self._peers.identity.name, self._own_address, self._expect)
         servers = sorted([own, *others])
         founders = _choose_founders(own, servers)
-        if all(each.expect for each in founders):
-            _check_proposer(own, founders)  # checked before the status calls, since gossip alone decides it
+        _check_proposer(own, founders)  # checked before the status calls, since gossip alone decides it
         statuses = await self._statuses(others)
         _refuse_second_cluster(statuses)
         await self._check_dev_agents()
         stores = {server: PeerId(server.node_id, status.id.store_id) for server, status in statuses.items()} | {own: store}
         levels = {stores[server]: status.command_level for server, status in statuses.items()} | {store: self._consensus.command_level}
-        # Only the statuses show whether the servers without ``-bootstrap-expect`` are new enough to take part.
-        old = [each for each in servers if levels[stores[each]] < ANY_EXPECT_LEVEL]
-        eligible = [each for each in servers if each.expect == self._expect or not (each.expect or each in old)]
-        if not all(each.expect for each in founders):
-            if len(eligible) < self._expect:
-                names = _names([each for each in old if not each.expect])
-                raise Conflict(f"servers older than version 0.7 must also be started with -bootstrap-expect={self._expect}: {names}")
-            founders = eligible
-            _check_proposer(own, [each for each in founders if each not in old])
+        eligible = [each for each in servers if each.expect in (self._expect, 0)]
+        for server in statuses.keys() & founders:
+            require_supported(f"server {server.name}", statuses[server])
         members = tuple(Member(stores[each], Suffrage.VOTER, each.name, each.address) for each in founders)
         await self._propose(Configuration(str(uuid.uuid4()), members), {stores[each]: each for each in eligible}, levels)
 
@@ -343,11 +327,7 @@ class Bootstrapper:
                 "restart all servers without the file consensus/bootstrap-promise"
             )
         common_level = min(levels[peer] for peer in configuration.by_id)
-        supports_first_index = common_level >= FIRST_INDEX_LEVEL
-        wanted_index = self._first_index if common_level >= JUMP_LEVEL else self._first_index_without_jumps
-        first_index = first_index or (wanted_index if supports_first_index else 1)
-        if first_index > 1 and not supports_first_index:
-            raise Conflict(f"the Raft log must start at index {first_index}, but a server is too old to support that: upgrade it")
+        first_index = first_index or self._first_index
         own = self._consensus.core.id
         for peer in sorted(configuration.by_id):
             if peer == own:
@@ -361,11 +341,6 @@ class Bootstrapper:
             self._promises.commit(configuration, common_level)
         about = {"cluster": configuration.cluster_id, "servers": len(configuration.members), "first_index": first_index}
         log.info("cluster bootstrapped", extra=about)
-        if wanted_index > 1 and not supports_first_index:
-            log.warning(
-                "the Raft log starts at index 1 because a server runs an older version: "
-                "fencing tokens will be lower than those of an earlier cluster"
-            )
         for peer in configuration.by_id:
             if peer != own:
                 await self._commit(servers[peer].address, peer.node_id, configuration, common_level)

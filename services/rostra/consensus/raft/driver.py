@@ -23,7 +23,6 @@ from typing import Final
 
 from rostra.common.hints import Hint, read_scope
 from rostra.common.model.consensus import ApplyEntries, Committed
-from rostra.common.model.keys import SMALL_COMMAND_BYTES
 from rostra.common.model.troubles import DIVERGED
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.system import uptime_s
@@ -50,7 +49,7 @@ from rostra.consensus.storage.later_start import empty_snapshot
 from rostra.consensus.storage.snapshots import SnapshotStore
 from rostra.consensus.storage.storage import StorageFull, Store
 from rostra.consensus.storage.storage_thread import StorageThread
-from rostra.errors import Busy, NoLeader, NotLeader, NotReady, Timeout, UnknownOutcome, Unsupported
+from rostra.errors import Busy, NoLeader, NotLeader, NotReady, Timeout, UnknownOutcome
 
 __all__ = ["Consensus", "Leadership", "Limits", "NoTransport", "Transport"]
 
@@ -386,12 +385,6 @@ class Consensus:
             raise NoLeader()
         if forwarded_by:
             raise NotLeader(leader.node_id)
-        size = max(map(len, commands))
-        if size > SMALL_COMMAND_BYTES and level > self.core.known_level:  # a leader of version 0.2 would close the stream for all callers
-            raise Unsupported(
-                f"a write of {size} bytes requires command level {level}, which not all servers have confirmed yet; "
-                "upgrade them, or check that all are running"
-            )
         return await self._transport.forward(leader, commands, only_in_term, level, timeout_s)
 
     # -- reads -------------------------------------------------------------------------------------------------------

@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from rostra.consensus.core.model import ChangeAction, Member, PeerId
-from rostra.consensus.peers.peers import Peers
+from rostra.consensus.peers.peers import Peers, require_supported
 from rostra.consensus.raft.driver import Consensus
 from rostra.consensus.service.convert import configuration_to_proto, member_from_proto, peer_to_proto
 from rostra.errors import BadRequest, Conflict, NoLeader, NotFound
@@ -77,11 +77,10 @@ class RaftMembership:
             raise Conflict(f"{member.address} is node {status.id.node_id}, not {member.id.node_id}")
         if status.cluster_id not in ("", self._consensus.core.cluster_id):
             raise Conflict(f"the server at {member.address} belongs to cluster {status.cluster_id}")
-        level = self._consensus.core.configuration.level
-        if (status.command_level or 1) < level:
+        require_supported(f"the server at {member.address}", status)
+        if status.command_level < (level := self._consensus.core.configuration.level):
             raise Conflict(
-                f"the server at {member.address} supports only command level {status.command_level or 1}, but the cluster uses "
-                f"level {level}"
+                f"the server at {member.address} supports only command level {status.command_level}, but the cluster uses level {level}"
             )
         return str(status.id.store_id)
 

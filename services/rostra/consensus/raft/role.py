@@ -62,8 +62,6 @@ class ConsensusSettings(Struct, frozen=True):
     - ``is_dev``: the server is a dev agent.
     - ``searches_first``: with ``expect`` 1, the server first searches gossip for an existing cluster.
     - ``first_index``: the first log index of a cluster that this server starts or proposes.
-    - ``first_index_without_jumps``: the minimum for that index if a server of version 0.6 takes part. With such a server, a later restore
-      cannot raise the indexes.
     - ``primary_grace_s``: a leader without a state machine hands over leadership after this time.
     - ``check_command``: raises ``BadRequest`` for bytes from outside the process that the state machine could not apply. Once such bytes
       are committed, nothing can remove them from the log.
@@ -76,7 +74,6 @@ class ConsensusSettings(Struct, frozen=True):
     was_admitted: bool = False
     is_dev: bool = False
     first_index: int = 1
-    first_index_without_jumps: int = 1
     server_address: str = ""
     snapshot_threshold: int = 16_384
     snapshot_interval_s: float = 30.0
@@ -144,7 +141,6 @@ class ConsensusRole:
             peers=self._peers,
             expect=settings.expect,
             first_index=settings.first_index,
-            first_index_without_jumps=settings.first_index_without_jumps,
             own_address=settings.server_address,
             servers=self._servers,
             rng=rng,
@@ -156,7 +152,7 @@ class ConsensusRole:
         self.servicer = ConsensusServicer(self.consensus, membership, identity, settings.check_command, self._peers.tickets)
         self.servicer.process_id = hint.process_id if hint else ""
         self.servicer.election = self._election
-        self.raft_servicer = RaftServicer(self.consensus, identity, promises, settings.check_command)
+        self.raft_servicer = RaftServicer(self.consensus, identity, promises, self._peers.check_version, settings.check_command)
 
     def build_fitness(self, gossip: GossipClient) -> Fitness:
         """Returns the component that finds this server's faults by comparing it with the other servers. The caller must run it."""

@@ -8,7 +8,7 @@ use one initial configuration and no other; then all write it.
 import logging
 import time
 import zlib
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from typing import Any, Protocol
 
 from rostra.common.files.disk_threads import on_disk
@@ -29,7 +29,7 @@ from rostra.consensus.service.convert import (
 )
 from rostra.consensus.service.metrics import RAFT
 from rostra.consensus.service.proposals import CheckCommand, accept_any
-from rostra.errors import BadRequest, Conflict, RostraError
+from rostra.errors import BadRequest, Conflict, RostraError, TooOld
 from rostra.v1 import common_pb2, raft_pb2, raft_pb2_grpc
 
 log = logging.getLogger("rostra.consensus")
@@ -52,20 +52,34 @@ class BootstrapPromises(Protocol):
 
 
 class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
-    """Refuses other clusters, other datacenters and messages for another store. The error names what did not match."""
+    """Refuses other clusters, other datacenters, old releases and messages for another store. The error names what did not match."""
 
     def __init__(
-        self, consensus: Consensus, identity: Identity, bootstrap: BootstrapPromises, check_command: CheckCommand = accept_any
+        self,
+        consensus: Consensus,
+        identity: Identity,
+        bootstrap: BootstrapPromises,
+        check_version: Callable[[common_pb2.Hello], Awaitable[None]],
+        check_command: CheckCommand = accept_any,
     ) -> None:
+        self._check_version = check_version
         self._consensus = consensus
         self._identity = identity
         self._bootstrap = bootstrap
         self._check_command = check_command
 
     async def Exchange(self, request_iterator: Any, context: Any) -> AsyncIterator[raft_pb2.ExchangeResponse]:
-        peer = await self._read_hello(request_iterator)
+        hello = await self._read_hello(request_iterator)
         yield raft_pb2.ExchangeResponse(hello=self._hello())
-        own = self._consensus.core.id
+        own, peer = self._consensus.core.id, describe(hello)
+        try:
+            await self._check_version(hello)
+        except TooOld as error:
+            log.warning("refusing Raft messages", extra={"reason": error})
+            yield raft_pb2.ExchangeResponse(refusal=detail_from_error(error))  # the peer logs this, but not the end of a stream
+            async for _ in request_iterator:
+                pass
+            return
         async for request in request_iterator:
             delivered = []
             for each in request.batch.messages:
@@ -79,7 +93,9 @@ class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
             self._consensus.deliver(delivered)
 
     async def InstallSnapshot(self, request_iterator: Any, context: Any) -> AsyncIterator[raft_pb2.InstallSnapshotResponse]:
-        peer = await self._read_hello(request_iterator)
+        hello = await self._read_hello(request_iterator)
+        await self._check_version(hello)
+        peer = describe(hello)
         yield raft_pb2.InstallSnapshotResponse(hello=self._hello())
         offer = (await anext(request_iterator, raft_pb2.InstallSnapshotRequest())).offer
         check_count(offer.term)
@@ -146,7 +162,7 @@ class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
     def _hello(self) -> common_pb2.Hello:
         return make_hello(self._identity, "consensus", self._consensus.core.cluster_id)
 
-    async def _read_hello(self, requests: AsyncIterator[Any]) -> str:
+    async def _read_hello(self, requests: AsyncIterator[Any]) -> common_pb2.Hello:
         try:
             first = await anext(requests)
         except StopAsyncIteration:
@@ -155,7 +171,8 @@ class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
             raise BadRequest("the first message of a stream must be Hello", field="hello")
         check_hello(first.hello, self._consensus.core.cluster_id)
         self._check_datacenter(first.hello)
-        return describe(first.hello)
+        hello: common_pb2.Hello = first.hello
+        return hello
 
     def _check_datacenter(self, hello: common_pb2.Hello) -> None:
         check_hello(hello)

@@ -137,8 +137,6 @@ class Fitness(part.Part):
                 return set()
             if is_isolated:  # that server's gossip responds over gRPC but not to probes: a partition, so any member may be alive
                 return set(names)
-            if peer in self._statuses and not self._statuses[peer].HasField("links"):
-                alive.discard(others[peer])  # version 0.6 lists itself as alive, and does not report a partition
             return alive
 
         return set().union(*await asyncio.gather(*map(alive_according_to, witnesses)))

@@ -108,7 +108,7 @@ class Succession:
         oldest_commit, recent_commit = self._committed[0], self._committed[max(0, len(self._committed) - 2)]
         responses = await asyncio.gather(*map(self._status_of, others))
         statuses = {peer: response for peer, response in zip(others, responses, strict=True) if response is not None}
-        progress = {peer: _progress(status) for peer, status in statuses.items()}
+        progress = {peer: status.progress for peer, status in statuses.items()}
         votes = sum(not response.cannot_write for response in progress.values()) + (not stall.stops_writes)
         if self._elects and votes < majority(len(others) + 1):
             return None
@@ -133,10 +133,3 @@ class Succession:
         if message not in self._logged:
             self._logged.add(message)
             log.warning(message, extra={"reason": reason})
-
-
-def _progress(status: Status) -> consensus_pb2.ServerProgress:
-    if status.HasField("progress"):
-        return status.progress
-    is_full = "disk_full" in status.stats  # all that a server before version 0.4 reports
-    return consensus_pb2.ServerProgress(hindrance="full" if is_full else "", cannot_write=is_full, longest_wait_ms=round(STALL_S * 500))

@@ -11,7 +11,7 @@ covers both. Each record is on disk before the next one is written, so a bad or 
 newest record may be incomplete after a power cut, in which case it was never acknowledged. Corruption of that record looks the same, so it
 causes a warning.
 
-Versions before 0.4 neither write nor read a seal. In their journals, corruption shows only as a bad record that is followed by a good one.
+Old journals have no seal. In them, corruption shows only as a bad record that is followed by a good one.
 """
 
 import logging

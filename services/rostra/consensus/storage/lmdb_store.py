@@ -68,7 +68,7 @@ class JournalMark(msgspec.Struct, frozen=True, array_like=True):
     """Records that the directory has a journal of ``size`` bytes, whose records of this ``generation`` are newer than the tables.
 
     A generation is a random number that changes whenever the journal starts over. ``sealed_before`` is the generation in the journal's
-    trailer (its seal) when this one started; it reveals a journal that does not belong to this log. Versions before 0.4 ignore it.
+    trailer (its seal) when this one started; it reveals a journal that does not belong to this log.
     """
 
     generation: int

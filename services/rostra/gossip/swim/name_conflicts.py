@@ -189,7 +189,7 @@ class NameConflictDetector:
         sends = [self._ping(rival, state.sequence)]
         if holder is not None and not is_own:
             sends.append(self._ping(holder, state.sequence + 1))
-            if found is not None and state.reported is None:  # for a claimant of an older version
+            if found is not None and state.reported is None:  # in case the claimant does not detect the conflict itself
                 sends += self._forward_claim(self._membership.claims[rival], holder.address)
             # Rival and holder may be one process with two addresses. When it receives this claim, it pings the other address and so detects
             # that (``on_ping``).

@@ -22,7 +22,7 @@ from rostra.local.sources.container_responses import Config
 
 LABEL: Final = re.compile(r"traefik\.(http|tcp|udp)\.(routers|services|middlewares)\.([^.]+)\.(.+)", re.IGNORECASE)
 RENAMED: Final = "_docker"
-"""Suffix for the name of a router that an agent of version 0.4 defines differently. Traefik drops a router that has two definitions."""
+"""Suffix for the name of a router that another agent may define differently. Traefik drops a router that has two definitions."""
 BY_NAME: Final = "pool-by-name"
 """Marks an instance that also joins the Traefik service named after its ``SERVICE_NAME``, although no label says so. Traefik's own files
 may use that service."""

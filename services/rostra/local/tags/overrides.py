@@ -43,8 +43,7 @@ class TagOverrides:
         self._has_changed = False
 
     def restore(self, stored: Deliveries | None) -> None:
-        """Restores what the last run has stored. None means that it was an older version, which let the catalog's tags win after each
-        start."""
+        """Restores what the last run has stored. None is for an old directory without the file: the catalog's tags then win."""
         if stored is not None:
             self._known = stored
             return

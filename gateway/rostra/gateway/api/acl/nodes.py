@@ -91,7 +91,7 @@ class NodeEndpoints(AclEndpointGroup):
 
 def _record(node: AdmittedNode) -> AdmittedNodeRecord:
     renewed = format_time(node.renewed_ns) if node.renewed_ns else None
-    policies = None if node.policies is None else [LinkRecord(link.id, link.name) for link in node.policies]
+    policies = [LinkRecord(link.id, link.name) for link in node.policies]
     return AdmittedNodeRecord(
         node.name, node.is_server, node.address, renewed, node.invitation_id, node.state, policies, node.is_edge, node.is_link
     )

@@ -1,9 +1,9 @@
-"""This is not a parameter of ``/v1/agent/maintenance``, because an older agent would ignore the parameter and put its own node into
-maintenance."""
+"""Maintenance of any node. It is not a parameter of ``/v1/agent/maintenance``, because Consul would ignore the parameter and put its own
+node into maintenance."""
 
 from collections.abc import Sequence
 
-from rostra.errors import Conflict, Timeout, Unavailable, UnknownOutcome, Unsupported
+from rostra.errors import Conflict, Timeout, Unavailable, UnknownOutcome
 from rostra.gateway.api.base.endpoint_group import EndpointGroup
 from rostra.gateway.api.base.permissions import WRITE_NODE, WRITE_SERVICE
 from rostra.gateway.api.base.route import OLD_SERVERS, TENANCY_CHECKS, Route
@@ -41,10 +41,6 @@ class MaintenanceEndpoints(EndpointGroup):
             )
         except Conflict as error:
             raise HttpError(409, str(error)) from None
-        except Unsupported as error:
-            raise Unsupported(
-                f"nothing was changed: not all servers support maintenance of another node yet; upgrade them ({error})"
-            ) from None
         except (Unavailable, Timeout) as error:
             raise error if isinstance(error, (*NOT_APPLIED, UnknownOutcome)) else UnknownOutcome(MAY_BE_APPLIED) from None
         return DONE

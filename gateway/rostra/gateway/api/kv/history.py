@@ -10,7 +10,7 @@ from rostra.common.access.hiding import may_hide_keys
 from rostra.common.access.levels import Resource
 from rostra.common.model.authors import AuthorKind
 from rostra.common.model.key_history import DEFAULT_KEEP, MAX_KEEP, MAX_VERSIONS
-from rostra.errors import BadRequest, Conflict, Unsupported
+from rostra.errors import BadRequest, Conflict
 from rostra.gateway.api.acl.records import format_time, parse_time
 from rostra.gateway.api.base.endpoint_group import EndpointGroup
 from rostra.gateway.api.base.permissions import OPERATOR_READ, OPERATOR_WRITE, READ, WRITE, On, Requirement
@@ -106,8 +106,6 @@ async def _with_http_errors[T](call: Awaitable[T]) -> T:
         return await call
     except Conflict as error:
         raise HttpError(409, str(error)) from error
-    except Unsupported as error:
-        raise HttpError(501, f"not all servers support key history yet; upgrade them, or check that all are running: {error}") from error
 
 
 def _key_in_path(request: Request, path: str) -> bytes:

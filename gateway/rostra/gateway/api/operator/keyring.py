@@ -8,7 +8,6 @@ import base64
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Final
-from urllib.parse import quote
 
 from msgspec import Struct, field
 
@@ -16,7 +15,7 @@ from rostra.common.access.levels import Resource
 from rostra.common.access.operations import GossipOperation
 from rostra.common.model.members import MemberStatus
 from rostra.common.role_clients.gossip import LAN, WAN, KeyAction, KeyChange, KeyList
-from rostra.errors import PermissionDenied, RostraError, UnknownToken, Unsupported
+from rostra.errors import PermissionDenied, RostraError, UnknownToken
 from rostra.gateway.api.base.endpoint_group import EndpointGroup
 from rostra.gateway.api.base.permissions import READ, WRITE, Requirement
 from rostra.gateway.api.base.remote_datacenters import other_datacenter
@@ -108,11 +107,8 @@ class KeyringEndpoints(EndpointGroup):
             change = partial(gossip.change_key, action, key, relay_factor=factor)
             local_results = await asyncio.gather(*(self._run_in_pool(pool, change) for pool in pools))
             return await self._apply_in_other_datacenters(local_results, names, action, key, factor)
-        # This is a client agent. Without an action, ``mirror_key_change`` changes nothing; the call checks that the servers support it.
-        try:
-            wan_size = (await catalog.mirror_key_change(None)).members
-        except Unsupported:
-            raise Unsupported("the servers do not support key changes through a client agent: send this request to a server") from None
+        # This is a client agent. Without an action, ``mirror_key_change`` changes nothing.
+        wan_size = (await catalog.mirror_key_change(None)).members
         datacenters = (await catalog.describe_wan_pool())[0] if wan_size > 1 else ()
         lan = await self._run_in_pool(LAN, lambda _: gossip.change_key(action, key, LAN, relay_factor=factor))
         wan = await self._run_in_pool(WAN, lambda _: catalog.mirror_key_change(action, key, relay_factor=factor))
@@ -121,27 +117,13 @@ class KeyringEndpoints(EndpointGroup):
     async def _apply_in_other_datacenters(
         self, local_results: Sequence[KeyChange | _Problems], names: Iterable[str], action: KeyAction, key: bytes, factor: int
     ) -> HttpResponse:
-        """Repeats the change in the other datacenters. One with an older version causes only a warning, so that scripts work during an
-        upgrade."""
-        older: list[str] = []
-
         async def mirror(datacenter: str, pool: str) -> KeyChange:
-            try:
-                return await self._backends.catalog.of(datacenter).mirror_wan_key_change(action, key, relay_factor=factor)
-            except Unsupported:
-                older.append(quote(datacenter))
-                return KeyChange(0, 0, {})
+            return await self._backends.catalog.of(datacenter).mirror_wan_key_change(action, key, relay_factor=factor)
 
         others = sorted(name for name in names if other_datacenter(name, self._settings.datacenter))
         remote_results = await asyncio.gather(*(self._run_in_pool(LAN, partial(mirror, name), name) for name in others))
         _raise_if_failed([*local_results, *remote_results])
-        if not older:
-            return DONE
-        warning = (
-            f"the LAN keys of {', '.join(sorted(older))} are unchanged, because a server there does not support forwarded key changes: "
-            "repeat the command there"
-        )
-        return HttpResponse(headers=(*DONE.headers, (b"X-Rostra-Warning", warning.encode())))
+        return DONE
 
     async def _require(self, operation: GossipOperation, error_text: str) -> None:
         """Raises 500 if the token of the request lacks the permission, as in Consul."""

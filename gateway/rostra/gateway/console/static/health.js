@@ -21,5 +21,5 @@ export function together(counts) {
   return counts.maintenance ? "maintenance" : "passing";
 }
 
-/** The query parameter that makes the servers derive the state of a service as `together` does. Older servers ignore it. */
+/** The query parameter that makes the servers derive the state of a service as `together` does. */
 export const SEPARATE_MAINTENANCE = { maintenance: "separate" };

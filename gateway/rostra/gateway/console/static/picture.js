@@ -20,10 +20,6 @@ addWords({
   "picture.host": ["Host: {name}", "主机：{name}"],
   "picture.why_pending": ["Waiting for this server to report its roles.", "正在等待此服务器报告其角色。"],
   "picture.why_unreachable": ["No role report: the server does not respond.", "没有角色报告：服务器无响应。"],
-  "picture.why_old_version": [
-    "No role report: the server does not support role reports. Upgrade it.",
-    "没有角色报告：服务器不支持角色报告，请升级。",
-  ],
   "picture.why_denied": ["No role report: permission denied (operator:read).", "没有角色报告：权限不足（operator:read）。"],
   "picture.why_no_gossip": [
     "Incomplete role report: the server cannot reach its gossip role.",

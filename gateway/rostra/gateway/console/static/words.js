@@ -673,6 +673,7 @@ const WORDS = {
   "status.progress": ["Raft log progress", "日志进度"],
   "status.agentless": ["Agentless applications", "无代理的应用"],
   "status.external": ["External node checks", "外部节点的检查"],
+  "status.versions": ["Versions", "版本"],
   "status.sources": ["Containers and pods", "容器与 Pod"],
   "status.host": ["Host", "主机"],
   "status.roles": ["Roles", "角色"],
@@ -730,10 +731,6 @@ const WORDS = {
   "now.no_certificates": [
     "Certificate expiry is unknown: gossip data for this datacenter is unavailable.",
     "证书是否即将到期未知：需要该数据中心的 gossip。",
-  ],
-  "now.unreported": [
-    "{count} {count|agent has|agents have} an older version, which does not report expiring certificates.",
-    "{count} 个代理版本较旧，不会报告即将到期的证书。",
   ],
   "now.well_since": [", since {time}", "，始于 {time}"],
   "now.down": ["{count} {count|service is|services are} down", "{count} 个服务不可用"],

@@ -166,8 +166,7 @@ class Contacts:
         return responses
 
     async def _note_response(self, server: Server, responses: dict[str, consensus_pb2.ServerContacts]) -> None:
-        """Polls one server and stores its response. A server before version 0.5 sends no contacts, so it reports no server as
-        unreachable."""
+        """Polls one server and stores its response."""
         with contextlib.suppress(RostraError):
             status = await self._get_status(PeerId(server.node_id, server.process), ROUND_S)
             if status.id.store_id == server.process:

@@ -64,8 +64,7 @@ export default {
         label: t("now.problems"),
       }),
       count > shown && h("p", { class: "foot" }, t("now.more", { shown, count })),
-      // Older servers count maintenance, but do not list it.
-      maintenance.length > 0 && maintenanceCount > maintenance.length &&
+      maintenanceCount > maintenance.length &&
       h("p", { class: "foot" }, t("now.more_maintenance", { shown: maintenance.length, count: maintenanceCount })),
       note && h("p", { class: "foot" }, note),
       traffic(page),
@@ -166,9 +165,8 @@ function statusProblems(page) {
 /** Returns a note about the certificates that the page does not show, or an empty string if it shows all. @param {any} data */
 function certificateNote({ certificates }) {
   if (!certificates) return t("now.no_certificates");
-  const { rows, count, unreported } = certificates;
-  const more = count > rows.length && t("now.more_certificates", { shown: rows.length, count });
-  return [more, unreported && t("now.unreported", { count: unreported })].filter(Boolean).join(" ");
+  const { rows, count } = certificates;
+  return count > rows.length ? t("now.more_certificates", { shown: rows.length, count }) : "";
 }
 
 /** @type {import("../parts.js").Column[]} */

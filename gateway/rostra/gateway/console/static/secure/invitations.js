@@ -6,7 +6,7 @@ import { h, render } from "../dom.js";
 import { SECRETS } from "../members.js";
 import { badge, copy, quoted } from "../parts.js";
 import { mayWrite } from "../permissions.js";
-import { Failure, write } from "../server.js";
+import { write } from "../server.js";
 import { ago, exactly } from "../times.js";
 import { t } from "../words.js";
 import { pagedTable, policyColumn, shortId, withResponse } from "./sections.js";
@@ -72,7 +72,7 @@ async function invite(page) {
     ],
     command: () => command(form),
     action: t("invite.do"),
-    write: async () => (created = await write("PUT", "/v1/acl/invitation", body(form)).catch(rethrowWithReason)),
+    write: async () => (created = await write("PUT", "/v1/acl/invitation", body(form))),
   });
   if (!done) return;
   page.forget(LIST);
@@ -103,15 +103,6 @@ function command(form) {
   const flags = [["uses", form.uses.trim()], ["ttl", form.ttl.trim()], ...policiesOf(form).map((name) => ["policy", name])];
   const given = flags.filter(([, value]) => value).map(([flag, value]) => ` -${flag} ${quoted(value)}`);
   return `rostra invite${form.server ? " -server" : ""}${given.join("")}`;
-}
-
-/**
- * Rethrows a failure, with status 501 changed to 409 so that the server's own message is shown. Servers before version 0.5 reject policies
- * with 501, and the standard text for that status would blame this agent.
- * @param {Failure} failure @returns {never}
- */
-function rethrowWithReason(failure) {
-  throw failure.status === 501 ? new Failure(409, failure.message) : failure;
 }
 
 /** Shows a new invitation in a dialog. Its secret is available nowhere else. @param {any} created */
