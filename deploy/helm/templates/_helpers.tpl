@@ -1,4 +1,4 @@
-{{/* After "helm upgrade --reuse-values", the values that version 0.4 lacked are missing. So the templates have their defaults too. */}}
+{{/* After "helm upgrade --reuse-values", the values that an old chart lacked are missing. So the templates have their defaults too. */}}
 
 {{/* The labels that select a component. Selectors and claims cannot be changed, so these must stay as they are. */}}
 {{- define "rostra.selector" -}}
@@ -215,7 +215,7 @@ volumeMounts:
   {{- end }}
 {{- end }}
 
-{{/* The default is repeated here for "helm upgrade --reuse-values" from version 0.6. */}}
+{{/* The default is repeated here for "helm upgrade --reuse-values" from an old chart. */}}
 {{- define "rostra.runnersSecret" -}}
 {{ (.Values.externalChecks).tokenSecret | default "rostra-runners" }}
 {{- end }}

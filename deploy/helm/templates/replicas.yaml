@@ -1,4 +1,4 @@
-{{/* The defaults of values.yaml, which are missing after "helm upgrade --reuse-values" from version 0.5. Takes the role. */}}
+{{/* The defaults of values.yaml, which are missing after "helm upgrade --reuse-values" from an old chart. Takes the role. */}}
 {{- define "rostra.replicaDefaults" -}}
 replicas: 2
 resources:
@@ -135,7 +135,7 @@ spec:
             - -servers=rostra-server.{{ $.Release.Namespace }}.svc
             - -metrics-addr={{ if $.Values.ipv6 }}[::]{{ else }}0.0.0.0{{ end }}:9107
             {{- include "rostra.configFlags" (list $ "-invite-file=/run/secrets/rostra/invite") | nindent 12 }}
-          {{- /* Not in the ConfigMap: a replica of version 0.6 rejects the key, and may still read it during an upgrade. */}}
+          {{- /* Not in the ConfigMap: a pod of the previous release may still read it during an upgrade, and refuses unknown keys. */}}
           {{- $variables := $own.extraEnv | default list }}
           {{- with $own.clientAddress }}
           {{- $variables = prepend $variables (dict "name" "ROSTRA_AGENTLESS_CLIENT_ADDRESS" "value" .) }}

@@ -159,7 +159,7 @@ spec:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: CONSUL_HTTP_ADDR, value: "127.0.0.1:{{ $ports.http }}"}  # for commands in kubectl exec
-            {{- /* Not in the ConfigMap: an agent of version 0.4 refuses unknown keys there, and may still read it during an upgrade. */}}
+            {{- /* Not in the ConfigMap: a pod of the previous release may still read it during an upgrade, and refuses unknown keys. */}}
             {{- if $readsReplicas }}
             - {name: ROSTRA_KUBERNETES_STATEFUL_SET, value: {{ $.Release.Namespace }}/rostra-server}
             {{- end }}
