@@ -80,7 +80,7 @@ class Outcast:
                 self.invitations[read_invitation(text).secret] = None
         for secret in reversed(tuple(self.invitations)):
             name, token = f"{self.machine.name}-again-{next(self._numbers)}", str(uuid.uuid4())
-            if await self._ask(server, Admit(secret, 0, name, public_part(self._key).decode(), token)):
+            if await self._ask(server, partial(signed, Admit(secret, 0, name, public_part(self._key).decode(), token), self._key)):
                 self.identities[name] = token
                 return
 

@@ -30,6 +30,7 @@ from rostra.common.model.identity import Identity
 from rostra.common.net.client_tls import client_context
 from rostra.config import Settings
 from rostra.errors import PermissionDenied, RostraError, Unavailable
+from rostra.version import VERSION
 
 
 class AutoEncrypt:
@@ -117,7 +118,7 @@ class AutoEncrypt:
             raise Unavailable("no server that issues certificates is alive in gossip")
         issuers = sorted(random.sample(issuers, len(issuers)), key=lambda each: each.authority != self._issued_by)
         key = await on_disk(self._keys.public_key)
-        request = Renew(self._identity.name, key.decode(), self._token(), admission.dns_san, admission.ip_san)
+        request = Renew(self._identity.name, key.decode(), self._token(), admission.dns_san, admission.ip_san, version=VERSION)
         try:
             response = await first_response((each.address for each in issuers), lambda address: self._send(address, request))
         except PermissionDenied:

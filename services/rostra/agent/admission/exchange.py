@@ -64,7 +64,9 @@ class Admit(_RedactedMessage, frozen=True, tag="admit"):
     is_edge: bool = False
     """Whether the caller is a replica: a DNS or gateway process that belongs to no node."""
     signature: bytes = b""
-    """Proves that the caller holds the private key. Empty before version 0.12."""
+    """Proves that the caller holds the private key."""
+    version: Annotated[str, msgspec.Meta(max_length=64)] = ""
+    """The caller's version. Version 0.12 does not send it."""
 
 
 class AdmitLink(_RedactedMessage, frozen=True, tag="link"):
@@ -74,12 +76,11 @@ class AdmitLink(_RedactedMessage, frozen=True, tag="link"):
     expires_s: Annotated[int, msgspec.Meta(ge=0, le=2**34)]
     key: str
     is_dry_run: bool = False
-    """Whether to only validate the request. Only after this check does the linking cluster raise its command level (the version of its log
-    commands), which prevents a downgrade. A bad invitation thus has no effect."""
+    """Whether to only validate the request, without using the invitation."""
 
 
 class Renew(_RedactedMessage, frozen=True, tag="renew"):
-    """The report of an admitted node. ``epoch`` is the epoch of the secrets that it holds, or None before version 0.4.
+    """The report of an admitted node. ``epoch`` is the epoch of the secrets that it holds, or None from a link.
 
     With ``auto_encrypt``, this is a request for a client certificate with the additional ``names`` and ``addresses``.
     """
@@ -100,6 +101,8 @@ class Renew(_RedactedMessage, frozen=True, tag="renew"):
     replica_state: Annotated[str, msgspec.Meta(max_length=64)] = ""
     """The state of a replica: ``CONNECTED``, ``DISCONNECTED`` or ``STOPPED``. With ``quiet``, the request is a heartbeat, and fetches
     nothing."""
+    version: Annotated[str, msgspec.Meta(max_length=64)] = ""
+    """The caller's version. Version 0.12 does not send it, so a server then looks it up in gossip."""
 
 
 type Request = ShowAuthority | Admit | AdmitLink | Renew
@@ -131,13 +134,13 @@ class AdmissionResponse(_RedactedMessage, frozen=True, omit_defaults=True):
     is_new: bool = False
     """In response to ``ShowAuthority``: whether the server is still waiting for its cluster to bootstrap."""
     knows_edges: bool = False
-    """In response to ``ShowAuthority``: whether the server reads ``Admit.is_edge``. An older one would admit a replica as a client."""
+    """In response to ``ShowAuthority``: always true. A replica of version 0.12 requires it."""
     cluster: str = ""
     """With an ``epoch``, in the response to a report: the short ID of the cluster."""
     is_recorded: bool = False
-    """In the response to a heartbeat: whether the state was recorded. A server of version 0.6 ignores it."""
+    """In the response to a heartbeat: whether the state was recorded."""
     knows_links: bool = False
-    """In response to ``ShowAuthority``: whether the server supports ``AdmitLink``."""
+    """In response to ``ShowAuthority``: always true. A linking cluster of version 0.12 requires it."""
     member: str = ""
     """For a link: the name under which it reports."""
     server_ports: tuple[str, ...] = ()

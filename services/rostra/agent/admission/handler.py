@@ -10,6 +10,7 @@ invitations, and ``Renew`` only requests a client certificate.
 """
 
 import logging
+import time
 from typing import TYPE_CHECKING, Final, Protocol
 
 from msgspec.structs import replace
@@ -22,13 +23,15 @@ from rostra.agent.tls.authority import certify, key_digest, read_public_key
 from rostra.agent.tls.connector import CertificateNames
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.listener.failed_logins import FailureLimit
+from rostra.common.log_limit import LogLimit
 from rostra.common.model.access import Membership
 from rostra.common.model.addresses import host_port
 from rostra.common.model.admission import ClusterSecrets, issuer_of
 from rostra.common.model.servers import server_address
 from rostra.common.rpc.caller import CLIENT
 from rostra.config.admission import HOST_NAME
-from rostra.errors import BadRequest, Conflict, NotReady, PermissionDenied, RostraError
+from rostra.errors import BadRequest, Conflict, NotReady, PermissionDenied, RostraError, Unavailable
+from rostra.version import too_old_message
 
 if TYPE_CHECKING:
     from rostra.catalog.admission.admissions import Admissions
@@ -41,6 +44,8 @@ log = logging.getLogger("rostra.agent")
 FAILURE_BURST: Final = 30
 FAILURES_PER_S: Final = 2.0
 """The rate limit for refused requests from one address, after a burst of ``FAILURE_BURST``."""
+MAX_LOGGED_NODES: Final = 16
+"""Within an interval of ``LogLimit``, this many nodes are logged as too old."""
 
 _REQUESTS: Final = Counter("rostra_admission_requests", "Requests to admit a node or to renew its certificate", ["kind", "outcome"])
 
@@ -73,6 +78,7 @@ class AdmissionHandler:
         self._keys = keys
         self._names = names
         self._failures = FailureLimit(FAILURE_BURST, FAILURES_PER_S, "too many refused requests from this address")
+        self._log_limit = LogLimit(MAX_LOGGED_NODES)
 
     async def handle(self, request: Request, host: str) -> AdmissionResponse:
         """Returns the response to a request from ``host``; errors become error responses. Each call must run in its own task."""
@@ -104,17 +110,9 @@ class AdmissionHandler:
         admissions, reports = self._catalog.admissions, self._catalog.reports
         if admissions is None or reports is None:
             raise PermissionDenied("this cluster does not use invitations")
-        key = key_digest(read_public_key(request.key.encode()))  # a bad key must not use the invitation
-        has_key = is_signed(request, await on_disk(self._keys.public_key))
+        key = self._proven_key(request, await on_disk(self._keys.public_key), host)
         terms = await admissions.admit(
-            request.invitation,
-            request.expires_s,
-            request.node,
-            request.token,
-            key=key,
-            host=host,
-            is_edge=request.is_edge,
-            is_signed=has_key,
+            request.invitation, request.expires_s, request.node, request.token, key=key, host=host, is_edge=request.is_edge
         )
         kind = "server" if terms.for_servers else "replica" if request.is_edge else "client"
         log.info("node admitted", extra={"node": request.node, "as": kind, "from": host})
@@ -142,11 +140,9 @@ class AdmissionHandler:
     async def _renew(self, request: Renew, host: str) -> AdmissionResponse:
         if (reports := self._catalog.reports) is None:
             return await self._auto_encrypt(request)
-        key = key_digest(read_public_key(request.key.encode()))
-        report = Membership(key=key, address=host, epoch=request.epoch or 0, fetches_keys=request.epoch is not None)
         own_key = await on_disk(self._keys.public_key)
-        has_key = is_signed(request, own_key)
-        if request.quiet and has_key and request.key.encode() == own_key:
+        report = Membership(key=self._proven_key(request, own_key, host), address=host, epoch=request.epoch or 0)
+        if request.quiet and request.key.encode() == own_key:
             # The caller has this server's key, so it is one of this server's processes. The response comes from the files, because the log
             # may be unreachable until the caller has these secrets.
             stored = await on_disk(self._keys.cluster_secrets)
@@ -154,9 +150,12 @@ class AdmissionHandler:
                 return replace(
                     self._with_servers(AdmissionResponse(cluster_secrets=stored)), epoch=stored.epoch, authorities=stored.fingerprints
                 )
+        old_version = "" if request.version else reports.unsupported_version(request.node)
         membership, secrets = await reports.accept(
-            request.node, request.token, report, is_signed=has_key, is_quiet=request.quiet, member_of=request.member_of
+            request.node, request.token, report, is_quiet=request.quiet or bool(old_version), member_of=request.member_of
         )
+        if old_version:  # not a final refusal, because gossip may still show the version before an upgrade
+            raise Unavailable(self._log_old_version(request.node, old_version, host))
         if membership.is_link:
             return replace(self._for_link(secrets or reports.secrets(), request.node.lower(), request.key), cluster=reports.cluster)
         if membership.is_edge and request.replica_state == STOPPED:
@@ -176,6 +175,23 @@ class AdmissionHandler:
         if secrets is None:
             return response
         return replace(response, epoch=secrets.epoch, authorities=secrets.fingerprints, cluster=reports.cluster)
+
+    def _proven_key(self, request: Admit | Renew, own_key: bytes, host: str) -> bytes:
+        """Returns the digest of the request's public key. Raises ``PermissionDenied`` unless its holder has signed the request."""
+        key = key_digest(read_public_key(request.key.encode()))
+        if not (request.signature or request.version):
+            raise PermissionDenied(self._log_old_version(request.node, "", host))
+        if not is_signed(request, own_key):
+            raise PermissionDenied("the request is not signed with the node's private key")
+        return key
+
+    def _log_old_version(self, node: str, version: str, host: str) -> str:
+        """Logs that a node is refused because of its version, and returns the error for that node. ``version`` may be empty."""
+        node = node[:255]
+        reason = too_old_message(node, version)
+        if self._log_limit.allows(node, time.monotonic()):
+            log.warning("refused a node with an unsupported version", extra={"node": node, "from": host, "reason": reason})
+        return reason
 
     def _for_client(self, secrets: ClusterSecrets, request: Admit | Renew, address: str, *, is_edge: bool) -> AdmissionResponse:
         keys = self._keys

@@ -202,8 +202,6 @@ class JoiningNode:
         if response.is_new:
             self._saw_bootstrapping_server = True
             raise Unavailable(f"{address}: the cluster is not bootstrapped yet")
-        if self._settings.roles.is_replica and not response.knows_edges:
-            raise Unavailable(f"{address}: the server does not support replicas; upgrade all servers")
         return authority.decode()
 
     def _raise_if_hopeless(self, failure: NoAnswer) -> None:

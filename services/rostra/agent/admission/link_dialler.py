@@ -115,8 +115,6 @@ class _InvitingProvider:
         authority = next((each for each in authorities_in(response) if fingerprint(each) == self._fingerprint), None)
         if authority is None:
             raise Unavailable(f"{address}: the server does not have the invitation's CA")
-        if not response.knows_links:
-            raise Unavailable(f"{address}: the server does not support links; upgrade all servers of the provider")
         try:
             return client_context(authorities=authority.decode())
         except INVALID_PEM:

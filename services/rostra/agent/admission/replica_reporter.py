@@ -61,7 +61,7 @@ class ReplicaReporter(Reporter):
         try:
             await self._send_report(is_heartbeat=True)
         except RostraError, OSError:
-            self._next_report_at = now  # a report is retried, logs its failures, and works with every version
+            self._next_report_at = now  # a report is retried, and logs its failures
 
     def _replica_state(self) -> str:
         return self._state

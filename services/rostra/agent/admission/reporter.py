@@ -346,7 +346,7 @@ class Reporter:
             tried.add(address)
             response = await self._environment.send(address, context, self._names.server, for_server)
             if is_heartbeat and not response.is_recorded:
-                raise Unavailable(f"{address}: the server did not record the heartbeat: it cannot reach the leader, or needs an upgrade")
+                raise Unavailable(f"{address}: the server did not record the heartbeat: it cannot reach the leader")
             return response
 
         if self._is_searching and not self._sees_other_servers():

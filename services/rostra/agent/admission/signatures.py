@@ -16,14 +16,16 @@ from msgspec.structs import replace
 from rostra.agent.admission.exchange import Admit, Renew
 from rostra.agent.tls.authority import read_public_key
 from rostra.common.private_keys import load_private_key
+from rostra.version import VERSION
 
 
 def signed[Signable: (Admit, Renew)](request: Signable, private_key: bytes, server_certificate: bytes) -> Signable:
-    """Returns the request with a signature for the server that has this certificate. The key is in PEM, and the certificate in DER."""
+    """Returns the request with this node's version, and a signature for the server that has this certificate. The key is in PEM, and the
+    certificate in DER."""
     key = load_private_key(private_key)
     assert isinstance(key, ec.EllipticCurvePrivateKey), "the node has made it"
     server = x509.load_der_x509_certificate(server_certificate).public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
-    return replace(request, signature=key.sign(_bytes_to_sign(request, server), ec.ECDSA(SHA256())))
+    return replace(request, version=VERSION, signature=key.sign(_bytes_to_sign(request, server), ec.ECDSA(SHA256())))
 
 
 def is_signed(request: Admit | Renew, server_key: bytes) -> bool:

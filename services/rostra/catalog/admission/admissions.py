@@ -5,8 +5,8 @@ that the operator passes to ``-invite``, and its *terms* say what it admits. Adm
 The record's ``Membership`` has the node's kind, key and address. Afterwards the node sends periodic *reports* to a server's admission port.
 
 An *edge* or *replica* is a DNS or gateway process that runs without a node. A *link* is another cluster that may read this one; the type
-``Link`` is unrelated, and refers to a policy. The *cluster secrets* are the CA and the gossip keys. A *level* is the version of the command
-format that all servers must support. The *log's time* is the timestamp of log entries, which can differ from the wall clock.
+``Link`` is unrelated, and refers to a policy. The *cluster secrets* are the CA and the gossip keys. The *log's time* is the timestamp of
+log entries, which can differ from the wall clock.
 """
 
 import asyncio
@@ -93,25 +93,6 @@ async def check_renewal(parts: CatalogParts, node: str, secret: str) -> None:
     """Raises ``PermissionDenied`` unless the token may get a client's certificate for the node."""
     with acting_for(secret):
         (await FreshReads(parts).caller(common_pb2.RequestHeader())).require(Resource.NODE, Level.WRITE, node)
-
-
-def _check_unsigned(node: str, known: Membership, wanted: Membership) -> None:
-    """Raises ``Unavailable`` unless a caller that has not proven its private key may act as the node with the ``known`` record.
-
-    Agents before version 0.12 sign their reports, but not their admission request. Such an agent repeats the request if the response was
-    lost, so an unsigned repeat is allowed until its first report, which sets ``fetches_keys``. It is always allowed for a replica, whose
-    response contains no secret.
-
-    The refusal is not final, because an older server that has lost its log repeats the request until it has a log again, and a final
-    refusal would make it exit.
-    """
-    if known.is_edge and wanted.is_edge:
-        return
-    if known.fetches_keys or (known.is_server and not wanted.is_server):
-        raise Unavailable(
-            f"{node} is already admitted, and this request is not signed with its private key. "
-            "That node does not need to be admitted again; a different machine must use a different -node name"
-        )
 
 
 class Admissions:
@@ -202,22 +183,13 @@ class Admissions:
         return servers[:MAX_ADDRESSES]
 
     async def admit(
-        self,
-        secret: str,
-        expires_s: int,
-        node: str,
-        node_secret: str,
-        *,
-        key: bytes = b"",
-        host: str = "",
-        is_edge: bool = False,
-        is_signed: bool = False,
+        self, secret: str, expires_s: int, node: str, node_secret: str, *, key: bytes = b"", host: str = "", is_edge: bool = False
     ) -> Invitation:
         """Admits a node: uses the invitation with this secret, and stores a token with ``node_secret``. Returns the invitation's terms.
 
         A repeated request does not count as another use. ``expires_s`` is the expiry according to the invitation's text, and only affects
-        the wording of a refusal. ``key`` is the digest of the node's public key, and ``host`` the source of the request. ``is_signed`` is
-        true if the caller has proven that it holds the private key. Raises ``Unavailable`` while the name is in use.
+        the wording of a refusal. ``key`` is the digest of the node's public key, whose private key the node must have proven, and
+        ``host`` the source of the request. Raises ``Unavailable`` while the name is in use.
         """
         if not is_identity(node):
             raise BadRequest(
@@ -232,16 +204,16 @@ class Admissions:
         with acting_for(secret or node_secret), self._parts.audit.record(Change("admit", "node", node, node_accessor(node))) as recording:
             invitation_id, terms = self.valid_invitation(secret, expires_s)
             require_kind(terms, is_edge=is_edge)
-            membership = Membership(terms.for_servers, invitation_id, key, host, fetches_keys=is_signed or is_edge, is_edge=is_edge)
+            membership = Membership(terms.for_servers, invitation_id, key, host, fetches_keys=True, is_edge=is_edge)
             token = self._token(node, node_secret, BY_INVITATION + invitation_id, membership, () if is_edge else terms.policies)
             old = self._store.access.tokens.get(token.accessor_id)
             if old is not None and old.is_link:
                 raise PermissionDenied(f"the name {node} is in use by a link: choose another with -node")
             known = Membership() if old is None else membership_of(self._store, old)
-            has_key = known.key in (b"", key)  # a record from an early version has no key
+            has_key = known.key in (b"", key)  # a stored record may have no key
             is_own = old is not None and has_key and digest(old.secret_id) == digest(node_secret)
-            if is_own and not (is_signed and known.key):
-                _check_unsigned(node, known, membership)
+            if is_own and not known.key and known.is_server and not terms.for_servers:  # the token alone must not demote a server
+                raise Unavailable(f"{node} is already admitted as a server: a different machine must use a different -node name")
             if old is not None and is_own and old.description == token.description and old.is_edge == is_edge:
                 recording.outcome = CommandOutcome(old.modify_index)
                 return terms
@@ -292,8 +264,8 @@ class Admissions:
         """Writes the command, and returns its log index.
 
         The state machine compares the invitation's expiry with the log's time. If that is so far ahead of the wall clock that a valid
-        invitation is refused, this retries with the wall-clock date in the command. The first attempt has no date, because that field needs
-        level 4.
+        invitation is refused, this retries with the wall-clock date in the command. The first attempt has no date, so that the record's
+        age does not depend on this server's clock.
         """
         try:
             return await self._parts.writes.write(command)
@@ -332,15 +304,14 @@ class Admissions:
         if old is None or old.secret_id != settings.own_secret:
             own = Membership(is_server=True, key=settings.own_key, address=identity.address)
             return AdmitNode(self._token(identity.name, settings.own_secret, BY_AUTHORITY, own), "", old.modify_index if old else 0)
-        if store.access.cluster_secrets is None or (old.membership is not None and old.membership.is_server):
+        if old.membership is not None and old.membership.is_server:
             return None
         known = membership_of(store, old)
         own = replace(known, is_server=True, key=known.key or settings.own_key, address=known.address or identity.address)
         return NoteMember(old.accessor_id, old.create_index, own)
 
     def _token(self, node: str, secret: str, origin: str, membership: Membership, policies: Sequence[Link] = ()) -> Token:
-        """Builds a node's record. A ``Membership`` needs level 4, so it is included only once the log has the cluster secrets, which prove
-        that all servers support that level.
+        """Builds a node's record.
 
         Without ``policies``, a server inherits those of the server that it replaces. A client inherits none, because its invitation would
         then grant more than it states.
@@ -356,7 +327,7 @@ class Admissions:
             node_identities=(NodeIdentity(node, self._parts.identity.datacenter),),
             templated_policies=(TemplatedPolicy(DNS),),
             is_local=True,
-            membership=None if self._store.access.cluster_secrets is None else replace(membership, renewed_ns=self._clock_ns()),
+            membership=replace(membership, renewed_ns=self._clock_ns()),
         )
 
     def valid_invitation(self, secret: str, expires_s: int) -> tuple[str, Invitation]:
@@ -381,7 +352,7 @@ class Admissions:
         node, health = store.nodes.get(fold(name)), store.checks.get((fold(name), fold(SERF_HEALTH)))
         is_alive = node is not None and (health is None or health.status is not HealthStatus.CRITICAL)
         if old is None:
-            if is_alive and (health is None or not terms.for_servers):  # a leader of version 0.3 registers a server before its admission
+            if is_alive and (health is None or not terms.for_servers):  # a log of version 0.3 may have a server's node, but no record
                 raise Unavailable(f"the name {name} is in use by a node in the catalog: choose another with -node, or deregister that node")
             return
         known, advice = membership_of(store, old), f"choose another with -node, or run rostra node remove {name}"

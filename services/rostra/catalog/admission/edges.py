@@ -49,9 +49,7 @@ def require_kind(terms: Invitation, *, is_edge: bool) -> None:
 def require_name_for_replica(store: Store, name: str) -> None:
     """Raises unless a replica may be admitted under this name. The name must be unused, because its token can write that node."""
     if store.access.cluster_secrets is None:
-        raise Unavailable(
-            "cannot admit replicas until the leader has stored the cluster secrets: check that all servers are running and up to date"
-        )
+        raise Unavailable("cannot admit replicas until the leader has stored the cluster secrets: check that all servers are running")
     if store.access.member(name) is not None or fold(name) in store.nodes:
         raise PermissionDenied(f"the name {name} is in use by a member or a node, which a replica cannot replace")
 
@@ -63,8 +61,8 @@ def require_data(servers: Iterable[Member]) -> None:
 
 
 def edge_state(name: str, known: Membership, failures: ReplicaFailures, now_ns: int) -> str:
-    """Returns ``reporting``, ``disconnected`` or ``silent``. A recent report makes up for missing heartbeats, because a server of
-    version 0.6 does not forward them."""
+    """Returns ``reporting``, ``disconnected`` or ``silent``. A recent report makes up for missing heartbeats, because a replica reports if
+    no server records its heartbeat."""
     limit_ns = HEARTBEAT_TIMEOUT_S * 10**9 if fold(name) in failures.overdue else SILENT_AFTER_NS
     if abs(now_ns - known.renewed_ns) >= limit_ns:
         return "silent"

@@ -14,7 +14,7 @@ from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.store.store import fold
 from rostra.common.model.admission import HEARTBEAT_TIMEOUT_S
 from rostra.common.role_clients.calls import response_of
-from rostra.errors import NotLeader, PermissionDenied, RostraError, Unsupported
+from rostra.errors import NotLeader, PermissionDenied, RostraError
 from rostra.v1.catalog_stream_pb2 import TrackReplicasRequest, TrackReplicasResponse
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
 from rostra.v1.common_pb2 import GATEWAY_PRESENCE_UNKNOWN
@@ -44,8 +44,8 @@ class Heartbeats:
         """Records the heartbeat of an authenticated replica. Returns False if the leader may have missed it."""
         try:
             await self._call_leader(TrackReplicasRequest(name=fold(name), is_disconnected=is_disconnected))
-        except RostraError as error:
-            return isinstance(error, Unsupported)  # a leader of version 0.6 expects no heartbeats
+        except RostraError:
+            return False
         return True
 
     async def survey(self) -> TrackReplicasResponse:
@@ -76,14 +76,9 @@ class Heartbeats:
         if self._term != leadership.term:  # another server may have received the heartbeats meanwhile
             self._term, self._last = leadership.term, {}
         now = asyncio.get_running_loop().time()
-        if request.HasField("report"):  # from a follower before version 0.10
-            self.presence.report(request.report, now)
-            return TrackReplicasResponse()
         if request.name not in self._last:
             admitted = self._parts.driver.state.store.access.tokens.members
             self._last = {name: last for name, last in self._last.items() if name in admitted}
-        elif not request.is_disconnected and not self.presence.has_reported(request.name):
-            self.presence.note_gateway(now)  # a replica of version 0.7, which does not name its roles
         if request.name:
             self._last[request.name] = now, request.is_disconnected
             return TrackReplicasResponse()

@@ -176,9 +176,7 @@ class LinkProvider:
         if self._parts.access.is_open:
             raise Conflict("the provider cannot enforce a link's policies: set acl.default_policy to deny, and disable report mode")
         if self._access.cluster_secrets is None:
-            raise Unavailable(
-                "cannot create links until the leader has stored the cluster secrets: check that all servers are running and up to date"
-            )
+            raise Unavailable("cannot create links until the leader has stored the cluster secrets: check that all servers are running")
         member = LINK_PREFIX + name
         old = self._access.member(member)
         if not (old.is_link if old is not None else member not in self._parts.driver.state.store.nodes):

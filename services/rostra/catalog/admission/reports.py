@@ -1,9 +1,8 @@
 """Authenticates and records the reports that members send to the admission port (docs/design/admission.md#members).
 
 With a periodic *report*, a node fetches its credentials, keeps its *record* (its token) from expiring, and confirms the *epoch*: the
-generation of the cluster secrets (CA and gossip keys) that it holds. ``fetches_keys`` marks an agent of version 0.4 or later, which gets
-its gossip keys this way. An *edge* is a *replica* (a DNS or gateway process that runs without a node) or a *link* (another cluster that
-reads this one).
+generation of the cluster secrets (CA and gossip keys) that it holds. An *edge* is a *replica* (a DNS or gateway process that runs without
+a node) or a *link* (another cluster that reads this one).
 """
 
 import ipaddress
@@ -22,9 +21,11 @@ from rostra.common.model.access import AccessKind, Membership, NoteMember, Remov
 from rostra.common.model.admission import CLUSTER_RECREATED, HEARTBEAT_S, ClusterSecrets
 from rostra.common.model.cluster_ids import is_renamed
 from rostra.common.model.consistency import Consistency
+from rostra.common.model.members import MemberStatus
 from rostra.common.model.servers import cluster_tag
 from rostra.common.model.troubles import awaits_restore
 from rostra.errors import PermissionDenied, Unavailable
+from rostra.version import is_too_old
 
 
 class Reports:
@@ -47,20 +48,20 @@ class Reports:
         return cluster_secrets
 
     async def accept(
-        self, node: str, secret: str, report: Membership, *, is_signed: bool, is_quiet: bool = False, member_of: str = ""
+        self, node: str, secret: str, report: Membership, *, is_quiet: bool = False, member_of: str = ""
     ) -> tuple[Membership, ClusterSecrets | None]:
         """Authenticates and records a report. Returns the stored membership, and the secrets in the log.
 
         Raises ``PermissionDenied`` unless the secret and the key belong to the admitted node with this name. ``report`` is what the node
-        says about itself. ``is_signed`` is true if it has proven that it holds the key, which a client of version 0.3 cannot. With
-        ``is_quiet``, the record is not updated. ``member_of`` is the last cluster ID that the node received.
+        says about itself, and it must have proven that it holds the key. A stored record without a key gets that key. With ``is_quiet``,
+        the record is not updated. ``member_of`` is the last cluster ID that the node received.
         """
         await FreshReads(self._parts).wait(Consistency.DEFAULT)
         store = self._parts.driver.state.store
         # Read together, so that a node never gets secrets that were created after its removal.
         token, cluster_secrets = store.access.member(node), store.access.cluster_secrets
         if token is not None and token.is_link:
-            return await self._accept_from_link(token, report, is_signed=is_signed, is_quiet=is_quiet), cluster_secrets
+            return await self._accept_from_link(token, report, is_quiet=is_quiet), cluster_secrets
         # Only a link sends no secret. It would take a refusal as a revocation and empty its caches, so it gets a temporary error.
         if token is None and not secret and self._is_unrelated_cluster(member_of):
             raise Unavailable(CLUSTER_RECREATED)
@@ -68,11 +69,8 @@ class Reports:
             reason = CLUSTER_RECREATED if self._is_unrelated_cluster(member_of) else "it was removed, or its credential has expired"
             raise PermissionDenied(f"{node} is not a member of the cluster: {reason}")
         known = token.membership or Membership()
-        if known.key and (known.key != report.key or (not is_signed and (known.is_server or known.fetches_keys))):
-            raise PermissionDenied(
-                f"{node} was admitted with a different private key, or its agent no longer signs its reports (for example, after a "
-                "downgrade)"
-            )
+        if known.key not in (b"", report.key):
+            raise PermissionDenied(f"{node} was admitted with a different private key")
         if cluster_secrets is not None and not is_quiet:
             new = replace(
                 report,
@@ -80,23 +78,27 @@ class Reports:
                 is_edge=known.is_edge,
                 invitation_id=membership_of(store, token).invitation_id,
                 renewed_ns=time.time_ns(),
-                epoch=report.epoch if report.fetches_keys else cluster_secrets.epoch,  # version 0.3 does not confirm what it gets
+                fetches_keys=True,
             )
             await self._parts.writes.write(NoteMember(token.accessor_id, token.create_index, new))
         return known, cluster_secrets
 
+    def unsupported_version(self, node: str) -> str:
+        """Returns the version with which gossip shows the node running, if that is too old. Otherwise empty."""
+        versions = (each.tags.get("build", "") for each in self._members.named(node) if each.status is MemberStatus.ALIVE)
+        return next(filter(is_too_old, versions), "")
+
     async def sign_off(self, name: str) -> None:
-        """Removes the record of a replica that ``accept`` has authenticated. It uses the same command as an expiry, which all versions
-        know."""
+        """Removes the record of a replica that ``accept`` has authenticated."""
         record = self._parts.driver.state.store.access.member(name)
         if record is not None and record.is_replica:
             await self._parts.writes.write(RemoveAccess(AccessKind.TOKEN, record.accessor_id))
 
-    async def _accept_from_link(self, record: Token, report: Membership, *, is_signed: bool, is_quiet: bool) -> Membership:
+    async def _accept_from_link(self, record: Token, report: Membership, *, is_quiet: bool) -> Membership:
         """Authenticates a link by its key alone. Frequent reports are not recorded, so that another cluster cannot fill the log."""
         known, now_ns = record.membership, time.time_ns()
         assert known is not None
-        if not is_signed or known.key != report.key:
+        if known.key != report.key:
             raise PermissionDenied(f"{member_name(record)} has a different key: the link was replaced with a newer invitation")
         if not is_quiet and abs(now_ns - known.renewed_ns) >= HEARTBEAT_S * 10**9:
             noted = replace(known, address=report.address, renewed_ns=now_ns)

@@ -86,9 +86,6 @@ class ReplicaPresence:
             self._connected_since = now
         self._gateway_at = now
 
-    def has_reported(self, name: str) -> bool:
-        return name in self._reports
-
     def is_connected(self, now: float, *, for_s: float = 0.0) -> bool:
         """Whether some gateway replica has been connected for this long."""
         return now - self._gateway_at <= TIMEOUT_S and now - self._connected_since >= for_s

@@ -19,7 +19,7 @@ from rostra.catalog.store.access_tables import AccessTable
 from rostra.common.admission.invitation import read_link_invitation
 from rostra.common.model.admission import fingerprint_of
 from rostra.common.model.links import DNS_LABEL, MAX_ADDRESSES, ClusterLink, LinkState, LinkStatus, RemoveLink, SetLink, is_host
-from rostra.errors import BadRequest, Conflict, NotFound, RostraError, Unavailable, UnknownOutcome, Unsupported
+from rostra.errors import BadRequest, Conflict, NotFound, RostraError, Unavailable, UnknownOutcome
 
 log = logging.getLogger("rostra.catalog")
 
@@ -54,7 +54,7 @@ class LinkReader:
         _check_hosts(hosts)
         self._check_limit(name)
         replaced = self._find(name)
-        record = await dialler.redeem(invite, name, hosts, replaced.current if replaced else None, self._require_level)
+        record = await dialler.redeem(invite, name, hosts, replaced.current if replaced else None, self._require_writes)
         await self._store(record, replaced.id if replaced else "")
         log.info("link added", extra={"link": name, "member": record.member})
         link = self._require(name)
@@ -107,15 +107,10 @@ class LinkReader:
         if name not in self._records and len(self._records) >= self._max_links:
             raise Conflict(f"this cluster has reached limits.max_outgoing_links ({self._max_links}): remove a link, or raise the limit")
 
-    async def _require_level(self) -> None:
-        """Writes a no-op link command. It fails if an older server, or the lack of a quorum, would prevent the real one."""
+    async def _require_writes(self) -> None:
+        """Writes a no-op link command. It fails if the real one would, for example without a quorum."""
         try:
             await self._parts.writes.write(RemoveLink(""))
-        except Unsupported as error:
-            raise Unsupported(
-                f"not all servers have confirmed support for links ({error}): upgrade them, or check that all are running. "
-                "The invitation was not used"
-            ) from None
         except RostraError as error:
             raise Unavailable(f"this cluster is not accepting writes: {error}. The invitation was not used") from None
 

@@ -124,7 +124,7 @@ class Membership(Struct, frozen=True, gc=False):
     epoch: int = 0
     """The generation number of the cluster secrets that it has."""
     fetches_keys: bool = False
-    """Whether it fetches gossip keys automatically. Agents before version 0.4 do not."""
+    """False if ``epoch`` was stored for a client of version 0.3, which did not fetch the gossip keys of that epoch."""
     is_edge: bool = False
     is_link: bool = False
 

@@ -3,6 +3,7 @@
 import asyncio
 import errno
 import os
+import re
 from datetime import timedelta
 from functools import partial
 
@@ -26,6 +27,7 @@ from rostra.common.model.catalog import Node, Registration
 from rostra.common.net.client_tls import client_context
 from rostra.common.role_clients.secrets import SecretKind
 from rostra.errors import PermissionDenied, RostraError, Unavailable
+from rostra.version import VERSION, too_old_message
 from tests.support.waiting import until
 
 from ...catalog.conftest import stop
@@ -75,8 +77,13 @@ async def test_a_report_needs_the_private_key_of_the_node_besides_its_token(site
     await client.reporter.report()
     report = Renew("web", client.keys.public_key().decode(), client.keys.directory.read_credentials().token, epoch=1)
     send = partial(send_request, f"127.0.0.1:{site.port}", client_context(authorities=site.secrets.authority), NAMES.server)
-    for request in (report, partial(signed, report, other), partial(signed, replace(report, key=public_part(other).decode()), other)):
-        with pytest.raises(PermissionDenied, match="a different private key"):
+    for request, reason in (
+        (report, re.escape(too_old_message("web"))),
+        (replace(report, version=VERSION), "not signed with the node's private key"),  # as with auto_encrypt
+        (partial(signed, report, other), "not signed with the node's private key"),
+        (partial(signed, replace(report, key=public_part(other).decode()), other), "a different private key"),
+    ):
+        with pytest.raises(PermissionDenied, match=reason):
             await send(request)
     assert (await send(partial(signed, report, client.keys.directory.key.read_bytes()))).gossip_keys
 

@@ -63,7 +63,7 @@ async def test_the_record_has_the_kind_the_invitation_the_key_and_the_address(wo
     made, text = await world.access.invite(Invitation(for_servers=True))
     await admit(admissions, read_invitation(text), "a")
     known = token_of(world, "a").membership
-    assert replace(known, renewed_ns=0, seen_ns=0) == Membership(True, made.accessor_id, b"key", HOST)
+    assert replace(known, renewed_ns=0, seen_ns=0) == Membership(True, made.accessor_id, b"key", HOST, fetches_keys=True)
     assert known.renewed_ns >= made.create_time_ns
 
 

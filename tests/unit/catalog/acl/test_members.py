@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from rostra.catalog import metrics
+from rostra.catalog.admission.admissions import Admissions
 from rostra.catalog.admission.secrets import SecretsKeeper
 from rostra.catalog.cluster.absences import REJOIN_S
 from rostra.common.model.access import AccessKind, AdmitNode, NoteMember, RemoveAccess
@@ -29,9 +30,11 @@ from .members import SOON_S, cluster, join, seen
 DAY_NS = 24 * HOUR_NS
 
 
-@pytest.fixture(params=["the log has the secrets", "a server has version 0.3"])
+@pytest.fixture(params=["current records", "as version 0.3 stored them"])
 def _any_version(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    if "0.3" in request.param:
+    if "0.3" in request.param:  # no secrets in the log, and no memberships
+        build = Admissions._token
+        monkeypatch.setattr(Admissions, "_token", lambda *arguments: replace(build(*arguments), membership=None))
         monkeypatch.setattr(SecretsKeeper, "run", lambda self: asyncio.Event().wait())
 
 

@@ -75,7 +75,7 @@ async def test_a_report_keeps_the_mark_and_no_change_of_secrets_waits_for_a_repl
     async with cluster() as world:
         record, store = await admit_replica(world), world.role.driver.state.store
         changes = store.access.tokens.member_changes
-        await world.role.reports.accept("dns", record.secret_id, Membership(key=b"key", fetches_keys=True), is_signed=True)
+        await world.role.reports.accept("dns", record.secret_id, Membership(key=b"key"))
         assert token_of(world, "dns").is_edge
         assert store.access.tokens.member_changes == changes, "the leader need not compare all members"
         assert is_stranger(store, member("dns"))

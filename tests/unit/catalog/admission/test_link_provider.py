@@ -75,7 +75,7 @@ async def admit(world, invitation=None, key=b"key"):
 
 
 async def report(world, key=b"key", **more):
-    await world.role.reports.accept("link-east", "", Membership(key=key), is_signed=True, **more)
+    await world.role.reports.accept("link-east", "", Membership(key=key), **more)
 
 
 async def states(world):

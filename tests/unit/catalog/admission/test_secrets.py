@@ -43,7 +43,7 @@ async def test_a_change_waits_for_each_report_and_says_so(world: World, monkeypa
         assert (status.gossip_keys, status.authority_step) == (keys, int(epoch == 3))
         assert "web" in [each.name for each in status.followers if not each.has_keys]
         for name, token in ((IDENTITY.name, ADMISSION.own_secret), ("web", secret)):
-            await reports(world).accept(name, token, Membership(epoch=epoch, fetches_keys=True), is_signed=True)
+            await reports(world).accept(name, token, Membership(epoch=epoch))
     await world.until(lambda: not troubles.active())
     assert shown() == [5, 0]
     assert (reports(world).secrets().authority_key == FIRST.authority_key, world.gossip.tags["epoch"]) == (False, "5")
@@ -53,9 +53,9 @@ async def test_only_its_own_token_reports_for_a_node_and_no_report_makes_it_a_se
     secret, other = await admitted(world, "web"), await admitted(world, "db")
     for name, token in (("web", other), ("web", ""), ("nobody", secret)):
         with pytest.raises(PermissionDenied, match="not a member"):
-            await reports(world).accept(name, token, Membership(), is_signed=True)
+            await reports(world).accept(name, token, Membership())
     for _ in range(2):
-        assert (await reports(world).accept("WEB", secret, Membership(is_server=True), is_signed=True))[0].is_server is False
+        assert (await reports(world).accept("WEB", secret, Membership(is_server=True)))[0].is_server is False
 
 
 async def test_a_client_gets_no_address_of_another_member(world: World) -> None:

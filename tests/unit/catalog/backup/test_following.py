@@ -80,7 +80,7 @@ async def test_the_status_warns_from_a_change_until_the_newest_file_has_it(serve
 
 
 async def test_a_report_and_an_ordinary_token_cause_no_backup(server):
-    await reports(server.world).accept("web", server.web_secret, Membership(address="10.0.0.9", epoch=1, fetches_keys=True), is_signed=True)
+    await reports(server.world).accept("web", server.web_secret, Membership(address="10.0.0.9", epoch=1))
     await server.parts.writes.write(new_token())
     assert not server.schedule.is_due()
     assert (await server.backup_status()).state == "passing"

@@ -25,7 +25,7 @@ from rostra.common.admission.invitation import LinkInvite
 from rostra.common.model.admission import MAX_FORMER, ClusterSecrets
 from rostra.common.model.links import LinkState
 from rostra.common.model.servers import Datacenter
-from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied, Unavailable, Unsupported
+from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied, Unavailable
 from tests.support.virtual_time import in_virtual_time
 
 from ..acl.acl_catalog import check_rules, start
@@ -44,7 +44,6 @@ class Provider:
 
     def __init__(self, file: Path) -> None:
         self.changes, self.requests = {}, []
-        self.knows_links = True
         self.now = REAL_ENVIRONMENT.date()
         self._file = file
         self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -84,9 +83,7 @@ class Provider:
 
     def _answer(self, request) -> AdmissionResponse:
         if isinstance(request, ShowAuthority):
-            return AdmissionResponse(
-                authority="".join((self.secrets.authority, *self.secrets.former_authorities)), knows_links=self.knows_links
-            )
+            return AdmissionResponse(authority="".join((self.secrets.authority, *self.secrets.former_authorities)))
         self.requests.append(request)
         chain = self._certify("client", request.key.encode()).decode()
         response = AdmissionResponse(authority=self.secrets.authority, certificate=chain, member="link-east", server_ports=(self.address,))
@@ -166,18 +163,15 @@ async def test_at_the_limit_a_link_can_only_be_replaced(reader, provider) -> Non
     assert provider.uses == len({each.key for each in provider.requests}) == 3
 
 
-async def test_an_old_server_leaves_the_invitation_unused_and_a_refusal_writes_nothing(reader, provider, parts, monkeypatch) -> None:
+async def test_a_failed_write_leaves_the_invitation_unused_and_a_refusal_writes_nothing(reader, provider, parts, monkeypatch) -> None:
     async def refuse(command, **_):
-        raise Unsupported("server s3 supports level 6")
+        raise Unavailable("no quorum")
 
     monkeypatch.setattr(parts.writes, "write", refuse)
-    with pytest.raises(Unsupported, match=r"s3 .* was not used"):
+    with pytest.raises(Unavailable, match=r"no quorum.* was not used"):
         await reader.add(provider.invite().text)
     provider.changes = {"error": "it is\x1b[2J used up", "is_final": True}
     with pytest.raises(BadRequest, match=r"refused the invitation: it is \[2J used up"):
-        await reader.add(provider.invite().text)
-    provider.knows_links = False
-    with pytest.raises(Conflict, match=r"does not support links; .* was not used"):
         await reader.add(provider.invite().text)
     assert provider.uses == 0
 
