@@ -36,7 +36,7 @@ ROLES = ("gossip", "consensus", "catalog", "local", "dns", "gateway")
 OF_SERVERS = (
     "rostra.catalog", "rostra.consensus", "rostra.common.backup", "rostra.common.role_clients.consensus", "rostra.v1.consensus_pb2_grpc",
     "rostra.v1.raft_pb2_grpc", "rostra.agent.admission.handler", "rostra.agent.admission.port", "rostra.agent.admission.from_backup",
-    "rostra.agent.listeners.member_check", "rostra.agent.listeners.operators_servicer", "rostra.agent.replica", "jwt",
+    "rostra.agent.listeners.member_check", "rostra.agent.replica", "jwt",
 )  # fmt: skip
 AT_FIRST_USE = LAZY_MODULES
 NOT_NEEDED = (

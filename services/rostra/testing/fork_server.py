@@ -29,7 +29,7 @@ lazy from rostra.testing import faults
 MODULES: Final = (
     "agent.main", *(f"agent.compose.{name}" for name in ("catalog", "consensus", "dns", "gateway", "gossip", "local")),
     "cli.entry", "cli.main", "consensus.raft.role", "gateway.grpc_port.port", "xds.servicer",
-    "agent.listeners.operators_servicer", "agent.listeners.authorizer", "agent.node.metrics_port", "agent.tls.peer_names",
+    "agent.listeners.authorizer", "agent.node.metrics_port", "agent.tls.peer_names",
 )  # fmt: skip
 """The modules that an agent imports when it starts its roles."""
 REQUEST_MAX: Final = 1 << 17

@@ -3,23 +3,19 @@
 import shutil
 import signal
 import subprocess
-from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 import pytest
 
 from rostra.common.listener.who_may_call import ListenerKind, Only, offered
-from rostra.v1 import consensus_pb2, raft_pb2
 from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
-from ..deploy.previous import NoHistory, commit_of, prepared_version
 from ..etcd.cluster import on_etcd
 from ..harness import etcd
-from ..harness.http import Api
 from ..harness.machines import Machine, Site, servers_in, started
-from ..harness.program import Program, prepared_rostra
+from ..harness.program import prepared_rostra
 from ..harness.running import Running
 from ..tls.pki import Pki
 from .grpc_calls import CONSENSUS, GOSSIP, REFUSED, Certificate, call
@@ -32,6 +28,7 @@ ACL: Final = f'-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ init
 NAMES: Final = "verify_server_hostname = true"
 FOR_AGENTS: Final = {"CheckMembers", "ListMembers", "WatchMembers", "ListCoordinates", "ReportReplica"}
 """A client agent asks whether its own callers are admitted, and a replica reads gossip and reports itself."""
+LIST_ROLES: Final = "/rostra.v1.RoleService/ListRoles"
 OPEN_WARNING: Final = "ACLs do not stop a process that joins gossip as a server"
 
 
@@ -81,85 +78,22 @@ def pki(tmp_path_factory: pytest.TempPathFactory) -> Pki:
     return Pki(tmp_path_factory.mktemp("pki"))
 
 
-@pytest.fixture(scope="module")
-def old() -> Program:
-    try:
-        return prepared_version(commit_of("0.2.0"))
-    except NoHistory as reason:
-        pytest.skip(str(reason))
-
-
-def test_without_tls_tickets_keep_strangers_out_and_the_catalog_judges_and_audits_tokens(tmp_path: Path) -> None:
+def test_without_tls_tickets_keep_out_strangers_and_tokens(tmp_path: Path) -> None:
     servers = servers_in(tmp_path, 3, [ACL], first_host=1, network=NETWORK)
-    for server in servers.machines:
-        server.flags.append(f'-hcl=audit {{ enabled = true sink "s" {{ path = "{tmp_path}/{server.name}/audit/log.json" }} }}')
-        (tmp_path / server.name / "audit").mkdir(parents=True)
     with started(servers):
         assert_closed_and_working(servers)
         leader = servers.wait_for_leader()
         follower = next(server for server in servers.machines if server is not leader)
         assert follower.process.output.count(OPEN_WARNING) == 1
-        reader, operator = token_with(leader, 'operator = "read"'), token_with(leader, 'operator = "write"')
-        assert open_to(port_of(follower), token=reader) == {"GetConfiguration", "ListRoles"}
-        member = raft_pb2.RaftMember(id=raft_pb2.PeerId(node_id="n", store_id="s"), address=f"{NETWORK}.9:8300")
-        for action, expected in (
-            (consensus_pb2.MEMBER_CHANGE_ACTION_ADD_LEARNER, REFUSED),
-            (consensus_pb2.MEMBER_CHANGE_ACTION_REMOVE, "NOT_FOUND"),
-        ):
-            change = consensus_pb2.ChangeMemberRequest(action=action, member=member)
-            assert call(port_of(follower), f"{CONSENSUS}ChangeMember", change, token=operator) == expected
-        assert call(port_of(follower), f"{CONSENSUS}Propose", token=ROOT) == REFUSED
-        assert call(port_of(follower), f"{CONSENSUS}TransferLeadership", token=operator) == "OK"
+        assert open_to(port_of(follower), token=ROOT) == FOR_AGENTS - {"CheckMembers"} | {"ListRoles"}
+        as_root = {"X-Consul-Token": ROOT}
+        follower.api.ask("POST", "/v1/operator/raft/transfer-leader", headers=as_root).raise_for_status()
         assert servers.wait_for_leader() is not leader
-
-        def transfers() -> list[str]:
-            return [
-                line
-                for file in (tmp_path / follower.name / "audit").iterdir()
-                for line in file.read_text().splitlines()
-                if "leadership" in line
-            ]
-
-        eventually(lambda: len(transfers()) == 3, 10, "two refused transfers and one that was done are in the audit log")
         follower.kill()
         follower.start()
         assert_closed_and_working(servers)
         follower.stop(signal.SIGINT)
         assert "removed from the raft configuration" in follower.process.output
-
-
-def test_tickets_are_demanded_after_the_last_older_server_is_upgraded_and_not_on_the_way_back(tmp_path: Path, old: Program) -> None:
-    servers = servers_in(tmp_path, 2, [ACL], first_host=11, network=NETWORK)  # each write needs both
-    changing, other = servers.machines
-    changing.program = old
-    with started(servers):
-        for program, expected in ((old, "INVALID_ARGUMENT"), (prepared_rostra(), REFUSED), (old, "INVALID_ARGUMENT")):
-            if program != changing.program:
-                changing.kill()
-                changing.program = program
-                changing.start()
-            for server in servers.machines:
-                put(server, "/v1/kv/a", server.name)
-            eventually(lambda expected=expected: call(port_of(other), f"{CONSENSUS}Propose") == expected, 10, expected)
-        assert other.process.output.count("until this older server is upgraded") == 1
-
-
-def test_an_older_client_agent_reaches_raft_only_with_the_token_of_its_caller(tmp_path: Path, old: Program) -> None:
-    with started(servers_in(tmp_path, 1, [ACL], first_host=15, network=NETWORK)) as servers:
-        (server,), host = servers.machines, f"{NETWORK}.16"
-        command = ["agent", "-node=c", f"-bind={host}", f"-client={host}", f"-data-dir={tmp_path}/c"]
-        command += [*server.ports.flags("http", "dns", "grpc", "serf_lan"), f"-retry-join={server.host}:{server.ports.serf_lan}"]
-        api = Api(f"{host}:{server.ports.http}")
-        try:
-            for flags, expected in (([ACL], 200), ([], 403)):  # without the block, it drops the token
-                client = Running(old, tmp_path / "client", [*command, *flags])
-                try:
-                    ask = partial(api.ask, "GET", "/v1/operator/raft/configuration", headers={"X-Consul-Token": ROOT})
-                    eventually(lambda ask=ask, expected=expected: ask().status_code == expected, 30, f"status {expected}")
-                finally:
-                    client.kill()
-        finally:
-            api.close()
 
 
 @pytest.mark.interop
@@ -203,7 +137,7 @@ def test_where_names_are_checked_only_the_certificate_of_a_server_of_this_datace
 
 
 @pytest.mark.interop
-def test_without_access_control_consuls_certificates_protect_the_log_and_operators_need_nothing(tmp_path: Path) -> None:
+def test_without_access_control_consuls_certificates_protect_the_log_and_its_members(tmp_path: Path) -> None:
     if shutil.which("consul") is None:
         pytest.skip("consul is not on PATH")
     for words in ("ca create", "cert create -server", "cert create -client"):
@@ -213,12 +147,7 @@ def test_without_access_control_consuls_certificates_protect_the_log_and_operato
         for kind in ("server", "client")
     )
     with started(servers_in(tmp_path, 2, [tls_flag(of_server)], first_host=41, network=NETWORK)) as servers:
-        assert open_to(port_of(servers.machines[0]), certificate=of_client) == FOR_AGENTS | {
-            "ListRoles",
-            "GetConfiguration",
-            "ChangeMember",
-            "TransferLeadership",
-        }
+        assert open_to(port_of(servers.machines[0]), certificate=of_client) == FOR_AGENTS | {"ListRoles"}
 
 
 def test_the_roles_of_a_client_node_meet_with_its_certificate_and_another_client_needs_a_token(tmp_path: Path, pki: Pki) -> None:
@@ -253,11 +182,11 @@ def test_consensus_without_the_acl_block_follows_its_catalog_and_a_plain_role_li
         )
         processes[1].wait_for_line("ACLs do not protect consensus and gossip on the -grpc-addr port", 30)
         processes[0].wait_for_line("this process has no acl block", 30)
-        eventually(lambda: call(address, f"{CONSENSUS}GetConfiguration", token=ROOT) == "OK", 30, "the catalog knows the token")
+        eventually(lambda: call(address, LIST_ROLES, token=ROOT) == "OK", 30, "the catalog knows the token")
         assert open_to(address) == set()
         processes[1].kill()
         assert call(address, f"{CONSENSUS}Propose") == REFUSED
-        assert call(address, f"{CONSENSUS}GetConfiguration") == "UNAVAILABLE"
+        assert call(address, LIST_ROLES) == "UNAVAILABLE"
         processes[0].kill()
         processes.append(Running(prepared_rostra(), tmp_path / "again", [*shared, "-roles=gossip,consensus"]))
         eventually(lambda: call(address, f"{CONSENSUS}GetStatus") == "OK", 30, "consensus runs again")

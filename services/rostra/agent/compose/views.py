@@ -81,7 +81,7 @@ def build(process: ProcessContext, members: GossipClient, catalog: Service[Catal
         own_first=own_first,
         servers=servers,
         queries=(translating_queries(identity.datacenter) if translate else QueryClient)(servers),
-        authorizer=GossipAuthorizer(servers, hub.callers),
+        authorizer=GossipAuthorizer(servers),
     )
 
 

@@ -14,7 +14,6 @@ from rostra.agent.context import ProcessContext
 from rostra.agent.upstream.any_catalog import call_catalog
 from rostra.common.access.authorization_checks import AuthorizationCheck
 from rostra.common.access.levels import Resource
-from rostra.common.access.modes import AccessMode
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.files.durable import replace_file
 from rostra.common.listener.who_may_call import Permission
@@ -113,9 +112,7 @@ class ListenerAuthorizer:
             await self._poll()
 
     async def _follow(self, stream: WatchStream) -> None:
-        """Holds the stream open. Returns if polling is needed: the catalog is too old to report its mode, or the marker was not written."""
-        if stream.access is AccessMode.UNKNOWN:
-            return
+        """Holds the stream open. Returns if the marker was not written, so that a poll tries again."""
         # Sets the longest heartbeat interval that this stream accepts.
         await stream.send(Pace(HEARTBEAT_INTERVAL_MS))
         await self._switch(is_on=stream.access.has_tokens)

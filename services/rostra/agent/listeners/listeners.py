@@ -41,7 +41,6 @@ lazy from rostra.agent.listeners.authorizer import ListenerAuthorizer
 lazy from rostra.agent.listeners.dev_port import dev_port_methods
 lazy from rostra.agent.listeners.link_calls import LinkMethods, for_links, for_marks
 lazy from rostra.agent.listeners.member_check import MemberCheck
-lazy from rostra.agent.listeners.operators_servicer import OperatorsByCatalog
 lazy from rostra.agent.node.metrics_port import MetricsPort
 lazy from rostra.agent.node.server_roles import ServerRoles
 lazy from rostra.agent.tls.peer_names import PeerNames
@@ -51,7 +50,7 @@ lazy from rostra.common.listener.forward import forward
 lazy from rostra.consensus.etcd.role import EtcdRole
 lazy from rostra.consensus.raft.role import ConsensusRole
 lazy from rostra.consensus.service.engine import Engine
-lazy from rostra.v1 import consensus_pb2_grpc, processes_pb2_grpc
+lazy from rostra.v1 import processes_pb2_grpc
 lazy from rostra.views.access.senders import CachedSenders, ResolvedSenders
 lazy from rostra.views.hub import Hub
 
@@ -167,7 +166,7 @@ def _server_port(
 ) -> Handlers:
     """Returns the methods of port 8300. Calls for a catalog in another process are forwarded, so every server offers one."""
     settings, wiring = process.settings, process.wiring
-    handlers, for_tokens = Handlers(), Handlers()
+    handlers = Handlers()
     if not wiring.is_here("catalog") and wiring.addresses("catalog"):
         limit_s = call_limit_s(process.settings.server.rpc_hold_timeout_s)
         handlers.merge(forward(SERVICES_BY_ROLE["catalog"], wiring.channel("catalog"), limit_s))
@@ -175,8 +174,6 @@ def _server_port(
         handlers.merge(forward(SERVICES_BY_ROLE["gossip"], wiring.channel("gossip")))
     handlers.merge(wiring.handlers)
     handlers.add(processes_pb2_grpc.add_RoleServiceServicer_to_server, ServerRoles(process.identity, control.node.listed))
-    operators = OperatorsByCatalog(wiring.channel("catalog"))  # type: ignore[abstract] # only the methods for tokens
-    for_tokens.add(consensus_pb2_grpc.add_ConsensusServiceServicer_to_server, operators)
 
     async def standing(peer: Peer, context: Any) -> PeerStatus:
         if names.can_authenticate:
@@ -191,7 +188,7 @@ def _server_port(
             "it can obtain all tokens and write to the Raft log",
             extra={"advice": ADVICE},
         )
-    return guarded(handlers, ListenerKind.SERVER_PORT, Authorizers(standing, authorizer, for_tokens))
+    return guarded(handlers, ListenerKind.SERVER_PORT, Authorizers(standing, authorizer))
 
 
 def _role_listener_on_tcp(process: ProcessContext, names: PeerNames, authorizer: ListenerAuthorizer) -> Handlers:

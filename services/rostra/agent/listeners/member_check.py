@@ -27,7 +27,7 @@ from rostra.common.role_clients.calls import response_of
 from rostra.common.rpc.caller import LINK, LinkMark
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.wrapping import behaviour_of, refuse, with_behaviour
-from rostra.errors import NotServed, PermissionDenied, RostraError, Unavailable, Unsupported
+from rostra.errors import NotServed, PermissionDenied, RostraError, Unavailable
 from rostra.v1.catalog_stream_pb2 import CheckMembersRequest, CheckMembersResponse, MemberClaim
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
 
@@ -181,7 +181,7 @@ class MemberCheck:
         """Derives the holder's claim from its certificate.
 
         A server whose certificate comes directly from a trusted CA needs no claim. It has that CA's key and could sign any certificate, so
-        only retiring the CA excludes it. Certificates from version 0.3 name no node.
+        only retiring the CA excludes it. A certificate that version 0.3 has stored names no node.
         """
         holder.authorities = self._own.material.authorities
         try:
@@ -218,10 +218,6 @@ class MemberCheck:
         try:
             return await self._call_catalog(
                 lambda channel: response_of(CatalogStreamServiceStub(channel).CheckMembers(request, timeout=REQUEST_TIMEOUT_S))
-            )
-        except Unsupported:  # a catalog of version 0.3; no node can be removed while one is running
-            return CheckMembersResponse(
-                refused=[position for position, claim in enumerate(claims) if claim.as_link or not (claim.node or claim.is_unnamed)]
             )
         except RostraError:
             return None

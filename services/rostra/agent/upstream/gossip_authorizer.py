@@ -5,14 +5,11 @@ from typing import Final
 
 from grpc import aio
 
-from rostra.common.access.authorization_checks import AuthorizationCheck
 from rostra.common.access.operations import GossipOperation
-from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.calls import REQUEST_ID_BYTES, RetryPolicy
 from rostra.common.role_clients.catalog import CatalogClient
 from rostra.common.rpc.hold_time import call_limit_s
-from rostra.errors import PermissionDenied, Timeout, Unavailable, Unsupported
-from rostra.views.access.callers import Callers
+from rostra.errors import Timeout, Unavailable
 from rostra.views.servers import Servers
 
 FORCE_LEAVE_TIMEOUT_S: Final = 2.0
@@ -22,12 +19,11 @@ FORCE_LEAVE_TIMEOUT_S: Final = 2.0
 class GossipAuthorizer:
     """Authorizes gossip operations with a server.
 
-    The caller must also check the permission locally with ``callers``. For force-leave, that check alone decides if no server responds.
+    The caller must also check the permission locally. For force-leave, that check alone decides if no server responds.
     """
 
-    def __init__(self, servers: Servers, callers: Callers) -> None:
+    def __init__(self, servers: Servers) -> None:
         self._servers = servers
-        self._callers = callers
 
     async def authorize(self, operation: GossipOperation, member: str = "") -> None:
         """Raises ``PermissionDenied`` if the current task's token may not perform the operation.
@@ -41,28 +37,10 @@ class GossipAuthorizer:
         )
 
         async def authorize_at(channel: aio.Channel, _hold_s: float) -> None:
-            try:
-                await CatalogClient(channel).authorize(operation, member, request_id=request_id, timeout_s=timeout_s)
-            except Unsupported:
-                await self._authorize_at_older_server(channel, operation)
+            await CatalogClient(channel).authorize(operation, member, request_id=request_id, timeout_s=timeout_s)
 
         try:
             await self._servers.call_with_retries(authorize_at, RetryPolicy.AT_EACH_SERVER)
         except Unavailable, Timeout:
             if not is_repair:
                 raise
-
-    async def _authorize_at_older_server(self, channel: aio.Channel, operation: GossipOperation) -> None:
-        """Checks the permission at a server that lacks the authorization call.
-
-        Such a server writes no audit record, and does not report whether it has ACLs. If it has them, it can resolve the token.
-        """
-        if self._callers.is_on:
-            return
-        resource, level = operation.required_permission
-        try:
-            _, (decision,) = await AccessClient(channel).explain([AuthorizationCheck(resource, level)])
-        except Unsupported:
-            return
-        if not decision.allowed:
-            raise PermissionDenied(f"Permission denied: the token lacks permission '{resource}:{level.word}'")

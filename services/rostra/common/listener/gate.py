@@ -42,17 +42,12 @@ class PeerStatus(enum.Enum):
 
     NO = enum.auto()
     FOR_NOW = enum.auto()
-    """Provisionally accepted: the caller has proved nothing, but no proof can be demanded currently, as during an upgrade."""
+    """Provisionally accepted: the caller has proved nothing, but no proof can be demanded currently, as while ACLs are off."""
     YES = enum.auto()
 
 
 class TokenAuthorizer(Protocol):
     """Checks the permissions of the token that the current task acts for."""
-
-    @property
-    def is_on(self) -> bool:
-        """Whether access control is on."""
-        ...
 
     async def require(self, permission: Permission) -> None:
         """Raises ``PermissionDenied`` if the token lacks the permission, and ``Unavailable`` if that cannot be determined."""
@@ -65,9 +60,6 @@ class Authorizers(NamedTuple):
     peer_status: Callable[[Peer, Any], Awaitable[PeerStatus]]
     """Determines from the context of a call whether the caller is the given kind of peer."""
     tokens: TokenAuthorizer
-    for_tokens: Handlers | None = None
-    """Variants of methods that check the token themselves. With access control on, they serve the callers that are admitted only by their
-    token."""
 
 
 def guarded(
@@ -115,18 +107,10 @@ class _Gate:
     def wrap(self, path: str, who: Only, handler: Any) -> grpc.RpcMethodHandler[Any, Any]:
         """Returns a handler that checks the caller, and then calls the method."""
         authorizers = self._authorizers
-        for_token: Any = authorizers.for_tokens.methods.get(path) if authorizers.for_tokens is not None else None
         assert who.or_token is None or not handler.stream_stream, "its requests would outlive the permissions of its token"
 
         async def unary(request: Any, context: Any) -> Any:
-            if await authorizers.peer_status(who.peer, context) is not PeerStatus.NO:
-                return await handler.unary_unary(request, context)
-            if for_token is not None and authorizers.tokens.is_on:
-                return await for_token.unary_unary(request, context)
-            try:
-                await self._require_token(path, who, context)
-            except RostraError as error:
-                await refuse(path, error, context)
+            await authorize(context)
             return await handler.unary_unary(request, context)
 
         async def stream(request: Any, context: Any) -> AsyncIterator[Any]:
@@ -176,7 +160,7 @@ class _Gate:
 
     async def _while_admitted(self, requests: Any, path: str, who: Only, context: Any) -> AsyncIterator[Any]:
         """Yields the requests of a provisionally accepted stream, and checks the caller again periodically. Otherwise an unauthenticated
-        caller could open a stream during an upgrade, and use it long afterwards."""
+        caller could open a stream while ACLs are off, and keep using it afterwards."""
         peer_status, checked_at = PeerStatus.FOR_NOW, time.monotonic()
         async for request in requests:
             if peer_status is PeerStatus.FOR_NOW and time.monotonic() - checked_at >= RECHECK_S:

@@ -160,10 +160,9 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
             Anybody("as on the server port"),
             "GET /v1/status/leader, GET /v1/status/peers",
         ),
-        # Client agents of version 0.2 call these three with their caller's token. A token can remove a member, but cannot add one.
-        "GetConfiguration": Row(None, _or_token(Peer.SERVER, "operator:read"), SERVER),
-        "ChangeMember": Row(None, _or_token(Peer.SERVER, "operator:write"), SERVER),
-        "TransferLeadership": Row(None, _or_token(Peer.SERVER, "operator:write"), SERVER),
+        "GetConfiguration": Row(None, SERVER, SERVER),
+        "ChangeMember": Row(None, SERVER, SERVER),
+        "TransferLeadership": Row(None, SERVER, SERVER),
     },
     "rostra.v1.GossipService": {
         # Clients get members and coordinates by gossip, and replicas need them. Replicas must not read events or the gossip status.

@@ -9,10 +9,7 @@ import asyncio
 import contextvars
 import hashlib
 import hmac
-import logging
-import math
 import secrets
-import time
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, Final
 
@@ -23,14 +20,7 @@ from rostra.consensus.core.model import PeerId
 from rostra.errors import RostraError
 from rostra.v1 import consensus_pb2
 
-log = logging.getLogger("rostra.consensus")
-
 TICKET_KEY: Final = "x-rostra-ticket"
-OLD_VERSION_GRACE_S: Final = 1.0
-"""After a server has responded as an old version without tickets, calls without a ticket are accepted for this long. Then that server is
-queried again."""
-WARNING_INTERVAL_S: Final = 600.0
-"""Time between two warnings about such a server."""
 
 
 class Tickets:
@@ -56,36 +46,28 @@ class TicketCheck:
         self,
         servers: Callable[[], Iterable[PeerId]],
         get_status: Callable[[PeerId], Awaitable[consensus_pb2.ConsensusServiceGetStatusResponse]],
-        clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self._servers = servers
         self._get_status = get_status
-        self._clock = clock
         self._digests: dict[str, bytes] = {}
         self._digest_requests: dict[str, asyncio.Task[None]] = {}
-        self._old_version_seen_at = -math.inf
-        self._warned_at = -math.inf
 
     async def standing(self, context: Any, *, needs_ticket: bool = False) -> PeerStatus:
-        """Returns whether the caller is a server: ``YES``, ``NO``, or ``FOR_NOW`` if it has no valid ticket but may be a server of an old
-        version without tickets. With ``needs_ticket``, a caller without any ticket gets ``NO`` immediately."""
+        """Returns ``YES`` if the caller is a server, and otherwise ``NO``. With ``needs_ticket``, a caller without any ticket gets ``NO``
+        immediately."""
         ticket = next((value for key, value in context.invocation_metadata() or () if key == TICKET_KEY), "")
         if needs_ticket and not ticket:  # fetching the digests would make every such call wait for each dead server
             return PeerStatus.NO
         digest, servers = _digest(ticket), {server.node_id: server for server in self._servers()}
         self._digests = {node_id: known for node_id, known in self._digests.items() if node_id in servers}
-        if (standing := self._check_known_digests(digest)) is not PeerStatus.NO:
-            return standing
-        waiting = {self._request_digest(server) for server in servers.values()}
-        while waiting and standing is PeerStatus.NO:
-            _, waiting = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
-            standing = self._check_known_digests(digest)
-        return standing
-
-    def _check_known_digests(self, digest: bytes) -> PeerStatus:
         if digest in self._digests.values():
             return PeerStatus.YES
-        return PeerStatus.FOR_NOW if self._clock() - self._old_version_seen_at < OLD_VERSION_GRACE_S else PeerStatus.NO
+        waiting = {self._request_digest(server) for server in servers.values()}
+        while waiting:
+            _, waiting = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
+            if digest in self._digests.values():
+                return PeerStatus.YES
+        return PeerStatus.NO
 
     def _request_digest(self, server: PeerId) -> asyncio.Task[None]:
         """Returns the task that fetches a server's digest. All callers share it. It outlives them, so that a caller that timed out is
@@ -104,17 +86,8 @@ class TicketCheck:
             status = await self._get_status(server)
         except RostraError, aio.UsageError:  # it is down, or this server stops
             return
-        if status.id.node_id != server.node_id:
-            return
-        self._digests[server.node_id] = status.ticket_digest
-        if not status.ticket_digest:
-            self._old_version_seen_at = self._clock()
-            if self._old_version_seen_at - self._warned_at >= WARNING_INTERVAL_S:
-                self._warned_at = self._old_version_seen_at
-                log.warning(
-                    "anyone who can connect to the server port can write to the Raft log until this older server is upgraded",
-                    extra={"peer": server.node_id},
-                )
+        if status.id.node_id == server.node_id:
+            self._digests[server.node_id] = status.ticket_digest
 
 
 def _digest(ticket: str) -> bytes:

@@ -27,7 +27,7 @@ from rostra.common.rpc.channels import connect
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.status import error_from_rpc
 from rostra.config.settings import TlsSettings
-from rostra.errors import NoLeader, NoServers, PermissionDenied, RostraError, Unsupported
+from rostra.errors import NoLeader, NoServers, PermissionDenied, RostraError
 from tests.support.ports import Ports
 
 from ...catalog.acl.acl_catalog import check_rules, start
@@ -157,7 +157,7 @@ async def test_the_key_of_a_link_never_counts_as_that_of_a_node(port: Port) -> N
     await port.admit("link-east", link, is_link=True)
     assert "read-only" in str(await refusal(await port.connect(link)))
     assert "revoked" in str(await refusal(await port.connect(certificate(NEW, LINK_HOST, "link-east"))))
-    for node in ("link-east", ""):  # the claims of a listener of version 0.6
+    for node in ("link-east", ""):  # without as_link
         assert isinstance(await refusal(await port.connect(certificate(NEW, CLIENT, node, link.key))), PermissionDenied)
 
 
@@ -256,9 +256,3 @@ async def test_while_the_catalog_is_silent_its_last_decision_counts(port: Port) 
     assert not call.done()
     assert await refusal(await port.connect(certificate(NEW, SERVER))) is None
     assert isinstance(await refusal(await port.connect(second)), NoLeader)
-
-
-async def test_an_older_catalog_refuses_no_client(port: Port) -> None:
-    port.failure = Unsupported("no such method")
-    for node in ("a", ""):
-        assert await refusal(await port.connect(certificate(NEW, CLIENT, node))) is None

@@ -15,12 +15,10 @@ from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.errors import BadRequest, NoServers, PermissionDenied
 from rostra.v1 import catalog_pb2, catalog_pb2_grpc
-from rostra.views.access.callers import Callers
 from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.servers import Servers
 from tests.unit.catalog.conftest import World, stop
 from tests.unit.catalog.guarded import settings, start, token
-from tests.unit.views.access.known_tokens import KnownTokens
 from tests.unit.views.moving_views import Views
 
 LIST, INSTALL, USE, REMOVE, FORCE_LEAVE = GossipOperation
@@ -34,22 +32,17 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
 
 
 def judge_of(*servers: Handlers) -> GossipAuthorizer:
-    """The judge of an agent without the ``acl`` block."""
-    upstreams, views = FixedUpstreams([Upstream("here", InProcessChannel(each)) for each in servers]), KnownTokens({})
-    return GossipAuthorizer(Servers(upstreams, cast(Any, Views()), 60.0, random.Random(1)), Callers(views, "dc1"))
+    upstreams = FixedUpstreams([Upstream("here", InProcessChannel(each)) for each in servers])
+    return GossipAuthorizer(Servers(upstreams, cast(Any, Views()), 60.0, random.Random(1)))
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("is_older", [False, True])
 @pytest.mark.parametrize(
     ("rules", "permitted"),
     [("", ()), ('keyring = "read"', (LIST,)), ('keyring = "write"', (LIST, INSTALL, USE, REMOVE)), ('operator = "write"', (FORCE_LEAVE,))],
 )
-async def test_each_operation_needs_its_permission(
-    world: World, rules: str, permitted: tuple[GossipOperation, ...], is_older: bool
-) -> None:
-    explain = "/rostra.v1.AclService/ExplainAcl"
-    judge = judge_of(Handlers({explain: world.handlers.methods[explain]}) if is_older else world.handlers)
+async def test_each_operation_needs_its_permission(world: World, rules: str, permitted: tuple[GossipOperation, ...]) -> None:
+    judge = judge_of(world.handlers)
     with acting_for(await token(world, rules)):
         for operation in GossipOperation:
             if operation in permitted:
@@ -57,10 +50,6 @@ async def test_each_operation_needs_its_permission(
             else:
                 with pytest.raises(PermissionDenied, match="lacks permission"):
                     await judge.authorize(operation)
-
-
-async def test_an_older_server_without_access_control_permits_it() -> None:
-    assert await judge_of(Handlers()).authorize(INSTALL) is None
 
 
 async def test_without_a_server_only_force_leave_goes_on() -> None:

@@ -22,8 +22,8 @@ from rostra.common.rpc.handlers import Handlers
 from rostra.errors import PermissionDenied
 from tests.support.ports import Ports
 
-PROPOSE = "/rostra.v1.ConsensusService/Propose"
 CHANGE = "/rostra.v1.ConsensusService/ChangeMember"
+PROPOSE = "/rostra.v1.ConsensusService/Propose"
 LIST_KEYS = "/rostra.v1.GossipService/ListKeys"
 NO_ROW = "/rostra.v1.ConsensusService/Forgotten"
 STREAMS = ("Exchange", "InstallSnapshot", "Propose", "ReadIndex", "Attach")
@@ -38,7 +38,7 @@ class World:
         self.standing = PeerStatus.NO
         self.is_on = True
         self.reached: list[bytes] = []
-        self.handlers, self.for_tokens = Handlers(), Handlers()
+        self.handlers = Handlers()
         for path in (*(path for path in ROWS if path.startswith("/rostra.")), NO_ROW):
             _, service, method = path.split("/")
             self.handlers.add_registered_method_handlers(service, {method: self._handler(method)})
@@ -71,7 +71,7 @@ class World:
     @asynccontextmanager
     async def listener(self, listener: ListenerKind) -> AsyncGenerator[aio.Channel]:
         address = f"127.61.0.1:{Ports.free('127.61.0.1').server}"
-        port_name = GrpcListener("door", [address], guarded(self.handlers, listener, Authorizers(self.judge, self, self.for_tokens)), {})
+        port_name = GrpcListener("door", [address], guarded(self.handlers, listener, Authorizers(self.judge, self)), {})
         await port_name.start()
         try:
             async with connect(address) as channel:
@@ -141,17 +141,14 @@ async def test_a_token_opens_only_the_methods_of_its_right() -> None:
             assert [path for path in opened if await outcome(channel, path) == "echo"] == [LIST_KEYS]
 
 
-async def test_the_call_of_a_token_goes_to_the_method_for_tokens_and_without_access_control_to_the_usual_one() -> None:
-    async def by_catalog(request: BytesValue, context: Any) -> BytesValue:
-        return BytesValue(value=b"catalog")
-
-    world = World()
-    world.for_tokens.methods[CHANGE] = grpc.unary_unary_rpc_method_handler(by_catalog)
+@pytest.mark.parametrize("method", ["GetConfiguration", "ChangeMember", "TransferLeadership"])
+async def test_no_token_reaches_the_membership_of_raft_at_the_server_port(method: str) -> None:
+    world, path = World(), f"/rostra.v1.ConsensusService/{method}"
+    world.is_on = False  # every caller has every permission
     async with world.listener(ListenerKind.SERVER_PORT) as channel:
-        assert await outcome(channel, CHANGE) == "catalog"
-        world.is_on = False
-        assert await outcome(channel, CHANGE) == "echo"
-        assert await outcome(channel, PROPOSE) == "PERMISSION_DENIED"
+        assert await outcome(channel, path) == "PERMISSION_DENIED"
+        world.standing = PeerStatus.YES
+        assert await outcome(channel, path) == "echo"
 
 
 async def test_a_stream_that_was_admitted_for_now_ends_when_proof_is_demanded(monkeypatch: pytest.MonkeyPatch) -> None:

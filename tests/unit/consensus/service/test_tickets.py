@@ -3,18 +3,16 @@
 import asyncio
 from types import SimpleNamespace
 
-import pytest
-
 from rostra.common.listener.gate import PeerStatus
 from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.consensus.core.model import PeerId
-from rostra.consensus.service.tickets import OLD_VERSION_GRACE_S, TICKET_KEY, TicketCheck, Tickets
+from rostra.consensus.service.tickets import TICKET_KEY, TicketCheck, Tickets
 from rostra.errors import Unavailable
 from rostra.v1 import consensus_pb2, raft_pb2
 
 
 class Cluster:
-    """The servers ``a`` and ``b``, as ``own`` sees them. A server whose tickets are None is of an older version."""
+    """The servers ``a`` and ``b``, as ``own`` sees them. A server whose tickets are None sends no digest."""
 
     def __init__(self) -> None:
         self.tickets: dict[str, Tickets | None] = {"a": Tickets(), "b": Tickets()}
@@ -23,8 +21,7 @@ class Cluster:
         self.answers_as: dict[str, str] = {}
         self.resumed = asyncio.Event()
         self.asked: list[tuple[str, str]] = []
-        self.now = 0.0
-        self.check = TicketCheck(lambda: [PeerId(name, "") for name in self.tickets], self._ask, lambda: self.now)
+        self.check = TicketCheck(lambda: [PeerId(name, "") for name in self.tickets], self._ask)
 
     async def _ask(self, peer: PeerId) -> consensus_pb2.ConsensusServiceGetStatusResponse:
         self.asked.append((peer.node_id, TOKEN.get()))
@@ -70,18 +67,11 @@ async def test_a_restart_ends_the_former_ticket_and_so_does_a_removal() -> None:
     assert await cluster.call(present) is PeerStatus.NO
 
 
-async def test_no_ticket_is_needed_only_while_an_older_server_answers(caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_server_without_a_digest_opens_the_port_to_no_one() -> None:
     cluster = Cluster()
-    for tickets, down, expected in (
-        (None, set(), PeerStatus.FOR_NOW),
-        (None, {"b"}, PeerStatus.NO),
-        (Tickets(), set(), PeerStatus.NO),
-        (None, set(), PeerStatus.FOR_NOW),  # the way back
-    ):
-        cluster.tickets["b"], cluster.down = tickets, down
-        cluster.now += OLD_VERSION_GRACE_S
-        assert await cluster.call() is expected
-    assert [vars(each)["peer"] for each in caplog.records] == ["b"]
+    cluster.tickets["b"] = None
+    assert [await cluster.call(ticket) for ticket in (None, "", "guess")] == [PeerStatus.NO] * 3
+    assert await cluster.call(cluster.of("a").ticket_for("own")) is PeerStatus.YES
 
 
 async def test_another_node_at_the_address_of_a_server_does_not_count() -> None:
