@@ -202,7 +202,7 @@ def test_many_members_a_change_that_waits_bad_backups_and_no_answer(visitor: Vis
     page, api = visitor.page, cluster.server.api
     status, node = api.get("/v1/operator/secrets").json(), api.get("/v1/acl/nodes").json()[0]
     good = status["Backups"]["Servers"][0] | {"Current": True, "SaveTime": status["Dates"]["First"]}
-    faults = ({"Saves": False}, {"SaveTime": None}, {"Older": True}, {"Current": False}, {"Failing": True})
+    faults = ({"Saves": False}, {"SaveTime": None}, {"Current": False}, {"Failing": True})
     status["Backups"]["Servers"] = [good | fault | {"Node": f"server-{number}"} for number, fault in enumerate(faults)]
     status["Authority"] |= {"Step": 1, "Waiting": [{"Node": "server-9", "Server": True, "Alive": False}]}
     status["Dates"]["First"] = None
@@ -211,7 +211,7 @@ def test_many_members_a_change_that_waits_bad_backups_and_no_answer(visitor: Vis
     page.route("**/v1/operator/secrets", lambda route: route.fulfill(json=status))
     page.route("**/v1/acl/nodes", lambda route: route.fulfill(json=nodes))
     open_with(visitor, cluster.alice)
-    expect(rows(visitor, "Backups").locator(".state")).to_have_text(["no", "no", "unknown", "outdated", "unknown"])
+    expect(rows(visitor, "Backups").locator(".state")).to_have_text(["no", "no", "outdated", "unknown"])
     expect(rows(visitor, "Secrets", "Certificate authority")).to_contain_text(re.compile("unknown.*Step 1 of 2.*Not running: server-9"))
     expect(rows(visitor, "Members").first).to_contain_text("app-4999")
     visitor.click(page.get_by_role("button", name="Next 20"))

@@ -4,7 +4,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.process.deploy.previous import NoHistory, commit_of, prepared_version
 from tests.process.harness.defaults import SOON_S
 from tests.process.harness.machines import Machine, site_in
 from tests.support.waiting import eventually
@@ -49,22 +48,3 @@ def test_a_total_loss_directly_after_changes_loses_none_of_them(tmp_path: Path) 
         now = client.serves().api.get("/v1/operator/secrets").json()
         assert (now["Fingerprint"], now["Backups"]["Key"]) == (before, recipient)
         assert "gone" not in client.cli("node", "list")
-
-
-def test_a_server_of_the_released_version_reads_the_tag_and_is_named(tmp_path: Path) -> None:
-    try:
-        released = prepared_version(commit_of("0.4.0"))
-    except NoHistory as error:
-        pytest.skip(str(error))
-    with site_in(tmp_path) as site:
-        new = site.first("new", '-hcl=autopilot { server_stabilization_time = "1h" }')  # so that it stays the leader
-        present, site.program = site.program, released
-        old = site.machine("old").start(f"-invite={new.invite(Server=True)}").serves()
-        site.program = present
-        eventually(lambda: (said := verdict(old)).startswith("passing") and "2 of 2" in said, SOON_S)
-        done = new.run("rotate", "backup-key", str(tmp_path / "backup.key"))
-        assert (done.returncode, "0.4 runs on old" in done.stderr, "Save a backup now" in done.stdout) == (0, True, True), done.stderr
-        eventually(lambda: (said := verdict(new)).startswith("passing") and "Backups of old may lack" in said, SOON_S)
-        assert old.cli("snapshot", "save", f"-key-file={tmp_path / 'backup.key'}", str(tmp_path / "old.snap")).startswith(
-            "Saved and verified"
-        )

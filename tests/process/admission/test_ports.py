@@ -4,15 +4,11 @@ import base64
 import json
 from pathlib import Path
 
-import pytest
-
 from rostra.common.model.admission import node_accessor
 from tests.process.harness.defaults import SOON_S
 from tests.process.harness.deployment import ROLES
 from tests.process.harness.machines import Machine, site_in
 from tests.support.waiting import eventually
-
-from ..deploy.previous import NoHistory, commit_of, prepared_version
 
 IMPATIENT = '-hcl=performance { rpc_hold_timeout = "2s" }'
 KEY, OTHER = (base64.b64encode(bytes([number]) * 32).decode() for number in (1, 2))
@@ -48,23 +44,3 @@ def test_a_removed_client_is_not_served_with_any_token_and_gets_no_key(tmp_path:
         assert (f"{KEY} [1/1]" in wan, f"{KEY} [2/2]" in lan) == (True, True)
         assert stolen.run("keyring", f"-install={OTHER}").returncode == 1
         assert OTHER not in keyring(server)
-
-
-def test_a_client_of_version_0_3_gets_keys_and_passes_none_on(tmp_path: Path) -> None:
-    try:
-        released = prepared_version(commit_of("0.3.0"))
-    except NoHistory as error:
-        pytest.skip(str(error))
-    with site_in(tmp_path) as site:
-        server = site.first("server")
-        eventually(lambda: has_epoch(server), SOON_S)
-        invitation, present, site.program = f"-invite={server.invite()}", site.program, released
-        older, removed = (site.machine(name).start(invitation) for name in ("older", "removed"))
-        site.program = present
-        older.serves(), removed.serves()
-        assert server.api.ask("DELETE", f"/v1/acl/token/{node_accessor('removed')}").is_success
-
-        server.cli("keyring", f"-install={KEY}")
-        assert keyring(older) == keyring(server)
-        assert "server: it did not answer in time" in older.run("keyring", "-list").stderr  # it waits for a whole broadcast
-        assert KEY not in keyring(removed)

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from tests.process.deploy.previous import NoHistory, commit_of, prepared_version
 from tests.process.harness.defaults import SOON_S
 from tests.process.harness.deployment import ROLES
 from tests.process.harness.machines import Machine, site_in
@@ -132,33 +131,3 @@ def test_six_processes_follow_both_changes_and_a_refused_client_says_so(tmp_path
         file.write_text(json.dumps(credentials | {"token": site.token}))
         client.start()
         eventually(lambda: "start it with a new invitation" in " ".join(client.run("status").stdout.split()), SOON_S)
-
-
-@pytest.mark.timeout(600)
-def test_a_client_of_version_0_3_gets_the_keys_by_gossip_and_the_authority_when_it_renews(tmp_path: Path) -> None:
-    try:
-        released = prepared_version(commit_of("0.3.0"))
-    except NoHistory as reason:
-        pytest.skip(str(reason))
-    with site_in(tmp_path, PATIENT, '-hcl=certificate_lifetime = "24s"') as site:
-        present, site.program = site.program, released
-        one = site.first("one")
-        old = site.machine("old").start(f"-invite={one.invite()}").serves()
-        site.program = present
-        new = site.machine("new").start(f"-invite={one.invite()}").serves()
-        refused = new.run("rotate", "gossip-key")
-        assert (refused.returncode, "upgrade one" in refused.stderr) == (1, True), refused.stderr
-        key = one.cli("keygen").strip()
-        eventually(lambda: one.cli("keyring", f"-install={key}"), SOON_S)
-
-        one.kill()
-        one.start().serves()
-        eventually(lambda: progress(new)["OlderClients"] == ["old"] and is_over(new), SOON_S)
-        before = keys_of(one)
-        assert (before[1], keys_of(old.serves()), keys_of(new.serves())) == (key, before, before)
-        with traffic_on(old):
-            done = new.run("rotate", "gossip-key")
-            assert (done.returncode, "reveal their keys to anyone who has the old key. Upgrade old" in done.stderr) == (0, True)
-            assert (keys_of(old), set(keys_of(one)) & set(before)) == (keys_of(one), set())
-            new.cli("rotate", "authority")
-            eventually(lambda: follows(old, one), SOON_S)

@@ -89,7 +89,7 @@ class World:
             observer=observer, hold_s=hold_s, access=self.access_settings, audit=self.audit_settings, admission=self.admission
         )
         if self.admission is not None:
-            settings = replace(settings, secrets=SecretsSettings(with_new_authority, 3600.0, self.admission.cluster_secrets))
+            settings = replace(settings, secrets=SecretsSettings(with_new_authority, self.admission.cluster_secrets))
         settings = replace(settings, first_backup=self.first_backup, agentless=self.agentless)
         self.role = CatalogRole(identity, consensus, gossip, settings, self.connect_elsewhere, random.Random(1))
         if isinstance(channel, InProcessChannel):

@@ -2,7 +2,7 @@
 
 A verdict is a state with a description and advice. Each server reports its last backup in its gossip tags. The report includes a *recovery
 mark*, a digest of the members and secrets that the backup contains; it is compared with the current mark from the log. A report's mark is
-``OUTDATED`` if the backup lacks a change, empty outside a secure cluster, and None for version 0.4, which saves only on a schedule.
+``OUTDATED`` if the backup lacks a change, and empty outside a secure cluster.
 
 To *seal* a backup is to encrypt it. ``epoch_of`` returns the generation number of a server's cluster secrets, or 0 if it announces none.
 """
@@ -10,7 +10,7 @@ To *seal* a backup is to encrypt it. ``epoch_of`` returns the generation number 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from rostra.common.backup.schedule import NOT_SEALED, OUTDATED, SEAL_TAG, BackupReport, report_in, saves_only_by_clock, short_key
+from rostra.common.backup.schedule import NOT_SEALED, OUTDATED, SEAL_TAG, BackupReport, report_in, short_key
 from rostra.common.model.admission import epoch_of
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.role_clients.secrets import RecoveryMark
@@ -19,12 +19,10 @@ from rostra.gateway.console.verdicts import MAX_NAMES, State, Verdict, merged, q
 
 GRACE_S: Final = 60
 """A backup is overdue after two intervals plus this time, which allows for clock skew."""
-SAVE_MANUALLY: Final = "Until all servers are upgraded, run rostra snapshot save after each change of members or secrets."
 
 
 def needs_mark(servers: Sequence[Member]) -> bool:
-    """Whether the verdict needs the current recovery mark from the log. It does in a secure cluster whose servers save a backup after each
-    change."""
+    """Whether the verdict needs the current recovery mark from the log. It does in a secure cluster whose servers save backups."""
     reports = [(each, report) for each in servers if each.status is MemberStatus.ALIVE and (report := report_in(each.tags))]
     return any(report.mark and (report.mark != OUTDATED or epoch_of(server)) for server, report in reports)
 
@@ -53,36 +51,21 @@ def backups_verdict(servers: Sequence[Member], now_s: float, current_mark: Recov
         advice = 'Look for "old backups cannot be deleted" in the logs of those servers.'
         problems.append(Verdict(State.WARNING, f"Old backups cannot be deleted on {_names(cannot_delete)}.", advice))
     if saving := {name: each for name, each in reports.items() if name not in overdue}:
-        problems.append(_content_problem(alive, saving, current_mark))
+        problems.append(_content_problem(saving, current_mark))
     if current_mark is not None:
         problems.append(_key_mismatch(alive, current_mark))
     if any(problems):
         found = merged(*filter(None, problems))
         return Verdict(found.state, f"{text} {found.text}", found.advice)
-    text += f" Servers with a recent backup: {len(recent)} of {len(alive)}."
-    if current_mark is not None and current_mark.mark and (older := [name for name, each in reports.items() if each.mark is None]):
-        text += (
-            f" Backups of {_names(older)} may lack the latest members and secrets: "
-            "those servers save only on a schedule, not after each change."
-        )
-    return Verdict(State.PASSING, text)
+    return Verdict(State.PASSING, f"{text} Servers with a recent backup: {len(recent)} of {len(alive)}.")
 
 
-def _content_problem(alive: Sequence[Member], reports: Mapping[str, BackupReport], current_mark: RecoveryMark | None) -> Verdict | None:
+def _content_problem(reports: Mapping[str, BackupReport], current_mark: RecoveryMark | None) -> Verdict | None:
     """Returns a verdict if the newest backups may lack the current members and secrets, and otherwise None."""
     if current_mark is None:
         text = "No server has confirmed that it contains the current members and secrets."
-        advice = "Try again when the cluster has a leader."
-        if older := [each.name for each in alive if saves_only_by_clock(each.tags)]:
-            advice += f" Servers older than version 0.5 cannot confirm it: upgrade {_names(older)}."
-        return Verdict(State.UNKNOWN, text, advice)
-    if all(each.mark is None for each in reports.values()) and any(map(epoch_of, alive)):
-        return Verdict(
-            State.UNKNOWN,
-            "It may lack the latest members and secrets: the servers save only on a schedule, not after each change.",
-            SAVE_MANUALLY,
-        )
-    if outdated := [name for name, each in reports.items() if each.mark not in (None, current_mark.mark)]:
+        return Verdict(State.UNKNOWN, text, "Try again when the cluster has a leader.")
+    if outdated := [name for name, each in reports.items() if each.mark != current_mark.mark]:
         lacks = "the current members and secrets" if current_mark.mark else "the current backup key or the restored data"
         advice = "Try again in a few seconds: the servers save a backup automatically. A large catalog takes longer."
         return Verdict(State.WARNING, f"No backup with {lacks} is known yet on {_names(outdated)}.", advice)
@@ -93,8 +76,7 @@ def _key_mismatch(alive: Sequence[Member], current_mark: RecoveryMark) -> Verdic
     """Returns a warning if the servers encrypt their backups to different keys."""
     by_key: dict[str, list[str]] = {}
     for server in alive:
-        if not saves_only_by_clock(server.tags):
-            by_key.setdefault(server.tags.get(SEAL_TAG) or short_key(current_mark.backup_key), []).append(server.name)
+        by_key.setdefault(server.tags.get(SEAL_TAG) or short_key(current_mark.backup_key), []).append(server.name)
     if len(by_key) > 1:
         keys = "; ".join(f"{'none' if key == NOT_SEALED else f'age1…{key}'} on {_names(names)}" for key, names in sorted(by_key.items()))
         advice = "Set the same backup.seal_to on all servers. In a secure cluster, remove it, and use rostra rotate backup-key."

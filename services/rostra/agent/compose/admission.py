@@ -26,7 +26,7 @@ def build_admission_port(process: ProcessContext, catalog: CatalogRole) -> Catal
 
 def secrets_settings(settings: Settings) -> SecretsSettings:
     """Returns the settings with which an admitted server's catalog stores and rotates the cluster secrets."""
-    return SecretsSettings(with_new_authority, settings.admission.certificate_lifetime_s, NodeKeys(settings).cluster_secrets)
+    return SecretsSettings(with_new_authority, NodeKeys(settings).cluster_secrets)
 
 
 def admission_settings(settings: Settings) -> AdmissionSettings:

@@ -18,7 +18,6 @@ A member's *record* is its token. An *edge* is a replica of DNS or the gateway, 
 ``steps``          the steps of a rotation, and which nodes each waits for
 ``slow_clients``   how long a step waits for a client
 ``backup_key``     the key that encrypts backups, and which servers have backed up the current secrets
-``older_clients``  pushes the gossip keys to clients of version 0.3
 ``servicer``       SecretsService
 ``link_servicer``  LinkService
 """

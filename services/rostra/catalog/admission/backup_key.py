@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
-from rostra.common.backup.schedule import SEAL_TAG, report_in, saves_only_by_clock, short_key
+from rostra.common.backup.schedule import SEAL_TAG, report_in, short_key
 from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.members import Member
 from rostra.common.model.processes import down_roles
@@ -28,7 +28,6 @@ def saving_servers(live_servers: Iterable[Member], mark: str) -> list[SavingServ
                 saves=report is not None and can_save,
                 is_current=report is not None and report.mark == mark,
                 is_failing=report is not None and report.is_failing,
-                is_older=saves_only_by_clock(server.tags),
                 own_key=server.tags.get(SEAL_TAG, ""),
                 saved_ns=min((report.last_s or 0) * 10**9, 2**63 - 1) if report else 0,
                 sealed_to=report.sealed_to if report else "",

@@ -5,8 +5,7 @@ Each version of the secrets has a number, its *epoch*. A server announces a new 
 admission port, and confirm the epoch in their periodic *reports*. The leader takes the next step of a rotation once all *followers* have
 confirmed the current epoch. Here that word means the voters and the live members, not Raft followers.
 
-An *authority* is a CA. An *older* client runs version 0.3 and cannot fetch gossip keys, so the leader pushes them to it through gossip. A
-*trouble* is a persistent problem that ``rostra status`` shows.
+An *authority* is a CA. A *trouble* is a persistent problem that ``rostra status`` shows.
 """
 
 import asyncio
@@ -20,30 +19,25 @@ from msgspec import Struct
 from msgspec.structs import replace
 from prometheus_client import Gauge
 
-from rostra.catalog.admission.older_clients import push_keys
 from rostra.catalog.admission.slow_clients import SlowClients
 from rostra.catalog.admission.steps import followers_of, gossip_step, next_step
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.access import SetSecrets
-from rostra.common.model.admission import EPOCH_TAG, ClusterSecrets, is_before_reports
+from rostra.common.model.admission import EPOCH_TAG, ClusterSecrets
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.members import MemberStatus
-from rostra.common.model.servers import is_server
 from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.role_clients.gossip import LAN, GossipClient
 from rostra.common.role_clients.secrets import Follower
 from rostra.common.telemetry import troubles
-from rostra.errors import NotReady, RostraError, Unsupported
+from rostra.errors import NotReady, RostraError
 
 log = logging.getLogger("rostra.catalog")
 
 POLL_INTERVAL_S: Final = 0.25
 """The pause between attempts while work remains. It grows by this amount for every thousand members."""
-UNSUPPORTED_RETRY_S: Final = 5.0
-"""The pause after the log has refused the first secrets, because a server that gossip does not show is too old."""
 STUCK_AFTER_S: Final = 120.0
 """A step that takes longer than this is reported in ``rostra status``. 5,000 clients spread their reports over 50 s."""
 STUCK_TROUBLE: Final = "change_waits"
@@ -56,7 +50,6 @@ class SecretsSettings(Struct, frozen=True):
     """``with_new_authority`` performs the first step of a CA rotation. ``read_files`` reads the secrets from this server's files."""
 
     with_new_authority: Callable[[ClusterSecrets], ClusterSecrets]
-    certificate_lifetime_s: float
     read_files: Callable[[], ClusterSecrets]
 
 
@@ -80,11 +73,9 @@ class SecretsKeeper:
         """The epoch that this server last put into its gossip tag."""
         self._finished_epoch = 0
         """The epoch that all followers have, if no rotation is in progress."""
-        self._pushed_keys: tuple[tuple[bytes, ...], set[str]] = ((), set())
-        """The gossip keys that were last pushed, and the clients of version 0.3 that have received them."""
         self._step_since = (0, 0.0)
         """The epoch of the current step, and when the wait for it started."""
-        self._slow_clients = SlowClients(settings.certificate_lifetime_s / 2)
+        self._slow_clients = SlowClients()
         self._lost: ClusterSecrets | None = None
         """The secrets that the log has lost, until they are stored again."""
 
@@ -92,25 +83,17 @@ class SecretsKeeper:
     def current(self) -> ClusterSecrets | None:
         return self._parts.driver.state.store.access.cluster_secrets
 
-    def why_no_secrets(self) -> str:
-        """Returns why the log has no secrets."""
-        if older := self._older_servers():
-            return f"changing the cluster secrets requires version 0.4 or later on all servers: upgrade {', '.join(older)}"
-        return "the leader has not stored the cluster secrets yet: check that all servers are running and up to date"
-
     async def followers(self) -> list[Follower]:
         """Returns the followers with their current state. Raises ``NotReady`` if gossip is unavailable or the log has no secrets."""
         voters = [each.node_name for each in (await self._consensus.get_configuration()).members if each.voter]
         if not self._members.is_current or (secrets := self.current) is None:
             raise NotReady("the leader cannot reach its gossip role")
-        served = self._pushed_keys[1] if self._pushed_keys[0] == secrets.gossip_keys else ()
-        renews_after_ns = round(self.settings.certificate_lifetime_s / 2 * 1e9)
-        found = followers_of(self._parts.driver.state.store, self._members.members, voters, served, renews_after_ns, time.time_ns())
+        found = followers_of(self._parts.driver.state.store, self._members.members, voters)
         for name in self._slow_clients.update(secrets.epoch, found, self._reported_epoch, time.monotonic()):
             log.warning(
                 "client has not fetched the new secrets, continuing as if it were offline", extra={"node": name, "epoch": secrets.epoch}
             )
-        if not all(each.has_keys for each in found):  # for example a client of version 0.3 that has joined since
+        if not all(each.has_keys for each in found):  # for example a client that has returned since
             self._finished_epoch = 0
             self._changed.set()
         return found
@@ -164,7 +147,6 @@ class SecretsKeeper:
                     continue
             except RostraError as error:
                 log.debug("failed to update the cluster secrets, will retry", extra={"reason": error})
-                pause_s = UNSUPPORTED_RETRY_S if isinstance(error, Unsupported) else pause_s
             await asyncio.sleep(pause_s)
 
     async def _step(self) -> bool:
@@ -194,17 +176,13 @@ class SecretsKeeper:
         own = self._members.members.get(self._parts.identity.name)
         return own is not None and own.tags.get(EPOCH_TAG) == str(epoch)
 
-    def _older_servers(self) -> list[str]:
-        servers = (each for each in self._members.members.values() if is_server(each.tags, self._parts.identity.datacenter))
-        return sorted(each.name for each in servers if each.status is not MemberStatus.LEFT and is_before_reports(each.tags))
-
     async def _store_initial_secrets(self) -> None:
         """Writes the secrets from the leader's files to the log.
 
         Until then, gossip keys are changed through gossip. A leader whose gossip has not met the other servers may have missed such a
         change, and waits.
         """
-        if not self._members.is_current or self._older_servers():
+        if not self._members.is_current:
             return
         if self._members.settled or len((await self._consensus.get_configuration()).members) == 1:
             await self._parts.reads.wait_until_fresh(Consistency.DEFAULT)
@@ -245,9 +223,6 @@ class SecretsKeeper:
         self._report_waiting(secrets.epoch, waiting)
         if (advanced := next_step(secrets, awaited)) != secrets:
             await self.write(advanced)
-        elif older := [each.name for each in followers if each.is_older and not each.has_keys]:
-            served = self._pushed_keys[1] if self._pushed_keys[0] == secrets.gossip_keys else set()
-            self._pushed_keys = secrets.gossip_keys, served | await push_keys(self._gossip, older, secrets.gossip_keys)
         elif not waiting:
             self._finished_epoch = secrets.epoch
 

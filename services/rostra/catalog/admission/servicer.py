@@ -217,8 +217,7 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
         return await self._access.caller()
 
     def _must_forward(self) -> bool:
-        """Whether the request must go to the leader. Until the log has secrets it does not, because the leader may be too old to serve
-        it."""
+        """Whether the request must go to the leader. Until the log has secrets, any server can refuse it."""
         return self._state.store.access.cluster_secrets is not None and not self._leader.is_here
 
     async def _forward_to_leader(self, method: str, request: Any, context: Any) -> Any:
@@ -234,7 +233,7 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
         if self._keeper is None:
             raise Conflict(NOT_SECURE)
         if (secrets := self._keeper.current) is None:
-            raise Conflict(self._keeper.why_no_secrets())
+            raise Conflict("the leader has not stored the cluster secrets yet: check that all servers are running")
         return self._keeper, secrets
 
     async def _status(self, caller: Caller) -> secrets_pb2.SecretsStatus:

@@ -16,15 +16,11 @@ PER_FOLLOWER_S: Final = 0.03
 
 
 class SlowClients:
-    """The leader's list of the clients that it skips. Times are in seconds on a monotonic clock.
+    """The leader's list of the clients that it skips. Times are in seconds on a monotonic clock."""
 
-    A client of version 0.3 adopts a new CA only when it renews its certificate, which takes up to ``renewal_s``.
-    """
-
-    def __init__(self, renewal_s: float) -> None:
+    def __init__(self) -> None:
         self.skipped: dict[str, int] = {}
         """For each skipped client, the epoch that it did not confirm in time. No later step waits for it until it has confirmed that."""
-        self._renewal_s = renewal_s
         self._epoch = 0
         self._since: dict[str, float] = {}
         """When the current step first waited for each client. The time stays while the client is away, so that returning gains nothing."""
@@ -49,6 +45,6 @@ class SlowClients:
         limit_s = BASE_WAIT_S + PER_FOLLOWER_S * len(followers)
         for name, each in behind.items():
             waited_s = now - self._since.setdefault(name, now)
-            if not each.is_server and waited_s > limit_s + (self._renewal_s if each.is_older and each.has_keys else 0):
+            if not each.is_server and waited_s > limit_s:
                 self.skipped.setdefault(name, epoch)
         return [name for name in self.skipped if name not in before]

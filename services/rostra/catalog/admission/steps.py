@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from rostra.catalog.cluster.admitted import is_stranger
 from rostra.catalog.store.store import Store, fold
 from rostra.common.model.access import Membership
-from rostra.common.model.admission import ClusterSecrets, is_before_reports
+from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.catalog import SERF_HEALTH, HealthStatus
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.role_clients.gossip import KeyAction
@@ -25,7 +25,7 @@ from rostra.errors import BadRequest, Conflict
 
 KEY_SIZES: Final = (16, 24, 32)
 MAX_KEYS: Final = 16
-"""The limit for keys that are installed one by one. A client of version 0.3 must list its keys in one packet."""
+"""The limit for keys that are installed one by one. A member must list its keys in one packet."""
 
 
 def with_new_key(secrets: ClusterSecrets, key: bytes) -> ClusterSecrets:
@@ -74,23 +74,14 @@ def next_step(secrets: ClusterSecrets, followers: Sequence[Follower]) -> Cluster
     return secrets
 
 
-def followers_of(
-    store: Store,
-    members: Mapping[str, Member],
-    voters: Collection[str],
-    older_clients_with_keys: Collection[str],
-    renews_after_ns: int,
-    now_ns: int,
-) -> list[Follower]:
-    """Returns the voters and the live members, sorted by name. ``older_clients_with_keys`` has the clients of version 0.3 that have the
-    current keys.
+def followers_of(store: Store, members: Mapping[str, Member], voters: Collection[str]) -> list[Follower]:
+    """Returns the voters and the live members, sorted by name.
 
     A node also counts as live while the catalog says so, because a new leader's gossip may not know it yet. A gossip member that was not
     admitted does not count: under the name of an offline member, it could block the very rotation that locks it out.
     """
     secrets = store.access.cluster_secrets
     assert secrets is not None
-    known = {fold(each.name): each for each in members.values()}
     alive = {fold(each.name): each.name for each in members.values() if each.status is MemberStatus.ALIVE and not is_stranger(store, each)}
     for node in store.nodes:
         health = store.checks.get((fold(node.name), fold(SERF_HEALTH)))
@@ -106,23 +97,6 @@ def followers_of(
         if membership.is_edge and key not in voting:
             continue
         is_server, is_current = membership.is_server or key in voting, membership.epoch == secrets.epoch
-        # A client of version 0.3 gets the gossip keys through gossip, and a new CA only when it renews its certificate.
-        if not (is_server or membership.fetches_keys) and key in known and is_before_reports(known[key].tags):
-            renews_ns = (membership.renewed_ns or now_ns) + renews_after_ns
-            found.append(
-                Follower(
-                    name,
-                    False,
-                    True,
-                    True,
-                    membership.epoch,
-                    name in older_clients_with_keys,
-                    is_current or not secrets.trusts_former,
-                    renews_ns,
-                )
-            )
-        else:
-            found.append(
-                Follower(name, is_server, key in alive, False, membership.epoch, is_current and membership.fetches_keys, is_current)
-            )
+        has_keys = is_current and membership.fetches_keys
+        found.append(Follower(name, is_server, key in alive, membership.epoch, has_keys=has_keys, has_authority=is_current))
     return found

@@ -91,7 +91,7 @@ class BackupSchedule:
         keep_daily: int = 0,
         data_dir: Path | None = None,
     ) -> None:
-        self.report = BackupReport(round(interval_s), mark=OUTDATED)
+        self.report = BackupReport(round(interval_s))
         self._parts = parts
         self._to = to
         self._destination = destination_at(to)

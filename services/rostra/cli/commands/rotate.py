@@ -98,16 +98,15 @@ def run_status(arguments: Sequence[str]) -> None:
             print_line(f"{name}: no steps remaining. {_waiting(status, what)}")
         else:
             print_line(f"{name}: no change is under way.")
-    if advice := skipped_advice(status.get("SkippedClients", ())):
+    if advice := skipped_advice(status["SkippedClients"]):
         print_line(advice)
     print_line(f"Fingerprint of the authority: {status['Fingerprint']}")
-    if backups := status.get("Backups"):
-        own = _names([each["Node"] for each in backups["Servers"] if each["OwnKey"]])
-        print_line(f"Backup key: {backups['Key'] or 'none'}" + (f". The setting backup.seal_to overrides it on {own}." if own else ""))
-        print_line(f"Backups: {_backup_progress(status)[1]}")
-    if dates := status.get("Dates"):
-        for field, name in (("GossipKey", "gossip key"), ("Authority", "authority"), ("BackupKey", "backup key")):
-            print_line(f"Last change of the {name}: {_last_change(dates[field], dates['First'])}")
+    backups, dates = status["Backups"], status["Dates"]
+    own = _names([each["Node"] for each in backups["Servers"] if each["OwnKey"]])
+    print_line(f"Backup key: {backups['Key'] or 'none'}" + (f". The setting backup.seal_to overrides it on {own}." if own else ""))
+    print_line(f"Backups: {_backup_progress(status)[1]}")
+    for field, name in (("GossipKey", "gossip key"), ("Authority", "authority"), ("BackupKey", "backup key")):
+        print_line(f"Last change of the {name}: {_last_change(dates[field], dates['First'])}")
 
 
 def rotate_secret(api: Api, what: Secret) -> None:
@@ -127,13 +126,8 @@ def rotate_secret(api: Api, what: Secret) -> None:
     except KeyboardInterrupt, Unavailable, Refused:
         print_error(_CONTINUES_MESSAGE)
         raise
-    if advice := skipped_advice(status.get("SkippedClients", ())):
+    if advice := skipped_advice(status["SkippedClients"]):
         print_error(f"Warning: {advice}")
-    if older := _names(status["OlderClients"]):
-        risk = "reveal their keys to anyone who has the old key" if what == "gossip-key" else "trust the old CA until their next renewal"
-        print_error(
-            f"Warning: clients that run version 0.3 {risk}. Upgrade {older}{', then repeat the rotation' if what == 'gossip-key' else ''}."
-        )
     print_line(
         f"Changed the {name} on {status['Nodes']:,} node{'' if status['Nodes'] == 1 else 's'}. Offline nodes are updated when they return."
     )
@@ -159,12 +153,8 @@ def wait_for_rotation(api: Api, what: Secret) -> None:
 
 
 def ca_rotations_left(api: Api) -> dict[str, int]:
-    """Returns how many further CA rotations each invitation survives, by its ID. -1 means that it is already outdated.
-
-    The result is empty with servers of version 0.4.
-    """
-    response = api.request("GET", f"{PATH}/holders", "reading the invitations", accepted=(200, 404, 409, 501))
-    holders = json.loads(response.body)["Holders"] if response.status == 200 else ()
+    """Returns how many further CA rotations each invitation survives, by its ID. -1 means that it is already outdated."""
+    holders = api.get(f"{PATH}/holders", "reading the invitations", dict)["Holders"]
     return {each["Name"]: each["ChangesLeft"] for each in holders if each["Kind"] == "invitation"}
 
 
@@ -187,20 +177,15 @@ def wait_for_backup(api: Api) -> bool:
 
 def _backup_progress(status: Mapping[str, Any]) -> tuple[Literal["saved", "waiting", "unsaved"], str]:
     """Returns the state of the backups, and a sentence that describes it. For each server, the status says whether it ``Saves`` backups,
-    whether its newest one has the ``Current`` members and secrets, whether its backups are ``Failing``, and whether it runs version 0.4
-    (``Older``)."""
-    if "Backups" not in status:
-        return "unsaved", "The servers do not report their backups, and may save them only on a schedule."
+    whether its newest one has the ``Current`` members and secrets, and whether its backups are ``Failing``."""
     saving = [each for each in status["Backups"]["Servers"] if each["Saves"]]
     behind = [each for each in saving if not each["Current"]]
     if not saving:
         return "unsaved", "No server has -backup-to set."
-    if waiting := [each["Node"] for each in behind if not (each["Older"] or each["Failing"])]:
+    if waiting := [each["Node"] for each in behind if not each["Failing"]]:
         return "waiting", f"Waiting for {_names(waiting)} to save a backup."
     if failing := [each["Node"] for each in behind if each["Failing"]]:
         return "unsaved", f'Backups are failing on {_names(failing)}: look for "scheduled backup failed" in their agent logs.'
-    if behind:
-        return "unsaved", f"Version 0.4 runs on {_names([each['Node'] for each in behind])}, and saves backups only on a schedule."
     return "saved", "The newest backup contains the current members and secrets."
 
 
@@ -256,11 +241,6 @@ def _waiting(status: Mapping[str, Any], what: str) -> str:
         parts.append(f"Waiting for {_names([each['Node'] for each in waiting])}.")
     if offline := [each["Node"] for each in waiting if not each["Alive"]]:
         parts.append(f"Not running: {_names(offline)}. Start these servers, or remove permanently failed ones with rostra node remove.")
-    if what == "authority" and (older := [each for each in waiting if "RenewsBy" in each]):
-        until = max(each["RenewsBy"] for each in older)
-        parts.append(
-            f"Version 0.3 runs on {_names([each['Node'] for each in older])}: upgrade it, or wait until {until[:10]} {until[11:16]} UTC."
-        )
     return " ".join(parts)
 
 

@@ -17,7 +17,6 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import asdict
 from functools import partial
-from http import HTTPStatus
 from pathlib import Path
 from typing import Final
 
@@ -79,9 +78,9 @@ def run(arguments: Sequence[str]) -> int:
     if inventory["Engine"]:
         print_line("  - If an etcd member was not restarted after the old login was revoked: restart it, and repeat this command.")
     status = directory.api.get(rotate.PATH, "reading the state of the secrets", dict)
-    if advice := rotate.skipped_advice(status.get("SkippedClients", ())):
+    if advice := rotate.skipped_advice(status["SkippedClients"]):
         print_line(f"  - {advice}")
-    servers = status.get("Backups", {}).get("Servers", ())
+    servers = status["Backups"]["Servers"]
     return exits.OK if is_saved or not any(each["Saves"] for each in servers) else exits.FAILED
 
 
@@ -140,14 +139,8 @@ def _require_trusted_server(api: Api, progress: Progress) -> None:
 
 
 def _outgoing_links(api: Api) -> list[str]:
-    """Returns the names of the links through which this cluster reads others (their *providers*). The servers hold their keys. Servers
-    before version 0.7 have none."""
-    try:
-        links = _with_retries(lambda: api.get("/v1/links", "listing the links", list))
-    except Refused as error:
-        if error.code in (NOT_FOUND, HTTPStatus.NOT_IMPLEMENTED):
-            return []
-        raise
+    """Returns the names of the links through which this cluster reads others (their *providers*). The servers hold their keys."""
+    links = _with_retries(lambda: api.get("/v1/links", "listing the links", list))
     return [each["Name"] for each in links if each["Direction"] == "outbound"]
 
 

@@ -11,7 +11,7 @@ from rostra.cli.commands.rotate import PATH, wait_for_backup
 from rostra.cli.files import write_atomically
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import Api
-from rostra.cli.output import print_error, print_line, reason_of
+from rostra.cli.output import print_line, reason_of
 from rostra.common.backup.seal import new_key, private_keys, public_key
 from rostra.common.backup.sources import MAX_KEY_FILE_BYTES
 from rostra.common.text.text_files import as_utf8
@@ -51,17 +51,13 @@ def change_backup_key(api: Api, file: Path | None, to: str = "") -> str:
         except ValueError as error:  # it may be the private key, which must not be sent
             raise BadRequest(f"-to: {error}") from None
     else:
-        before = api.get(PATH, "reading the state of the secrets", dict).get("Backups")
-        if before is None:
-            raise Conflict("The leader does not support changing the backup key: upgrade the servers")
+        before = api.get(PATH, "reading the state of the secrets", dict)["Backups"]
         if own := [each["Node"] for each in before["Servers"] if each["OwnKey"]]:
             raise Conflict(f"The setting backup.seal_to overrides the cluster's backup key: remove it on {', '.join(own)}, and restart")
         to = _add_key(file)
         print_line(f"Added a new key to {file}. Keep the whole file: earlier backups need the previous keys.")
-    response = api.request("PUT", f"{PATH}/backup-key", "changing the backup key", body=json.dumps({"Key": to}).encode())
+    api.request("PUT", f"{PATH}/backup-key", "changing the backup key", body=json.dumps({"Key": to}).encode())
     print_line(f"New backups are sealed to {to}.")
-    if older := [each["Node"] for each in json.loads(response.body)["Backups"]["Servers"] if each["Older"]]:
-        print_error(f"Warning: version 0.4 runs on {', '.join(older)}. If backup.seal_to is set there, that key stays in use.")
     return to
 
 

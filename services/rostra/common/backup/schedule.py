@@ -20,7 +20,7 @@ ENDING: Final = ".snap"
 SEALED_ENDING: Final = ".snap.age"
 _STAMP: Final = "%Y%m%dT%H%M%SZ"
 _NAME: Final = re.compile(r"(.+-)([0-9]{8}T[0-9]{6}Z)\.snap(\.age)?")
-_VALUE: Final = re.compile(r"([0-9]{1,10}):([0-9]{1,11})?:(ok|failing)(:kept)?(?::has=([0-9a-f]*|-),(age1[0-9a-z]{58})?)?(:.*)?")
+_VALUE: Final = re.compile(r"([0-9]{1,10}):([0-9]{1,11})?:(ok|failing)(:kept)?:has=([0-9a-f]*|-),(age1[0-9a-z]{58})?(:.*)?")
 _S3: Final = re.compile(r"s3://([A-Za-z0-9._-]{3,255})(?:/(.*))?")
 
 
@@ -33,16 +33,16 @@ class BackupReport(NamedTuple):
     is_failing: bool = False
     cannot_delete: bool = False
     """Whether the server fails to delete old files."""
-    mark: str | None = None
+    mark: str = OUTDATED
     """The recovery mark of the last backup (a digest of the state that a recovery needs), or ``OUTDATED``. Empty unless the cluster admits
-    its nodes. Version 0.4 reports None."""
+    its nodes."""
     sealed_to: str = ""
     """The public key to which the last backup is encrypted. Empty if it is unencrypted, or if the key is unknown."""
 
     @property
     def tag_value(self) -> str:
         value = f"{self.interval_s}:{self.last_s or ''}:{'failing' if self.is_failing else 'ok'}{':kept' if self.cannot_delete else ''}"
-        return value if self.mark is None else f"{value}:has={self.mark},{self.sealed_to}"
+        return f"{value}:has={self.mark},{self.sealed_to}"
 
 
 def report_in(tags: Mapping[str, str]) -> BackupReport | None:
@@ -51,11 +51,6 @@ def report_in(tags: Mapping[str, str]) -> BackupReport | None:
         return None
     last_s = int(found[2]) if found[2] else None
     return BackupReport(int(found[1]), last_s, found[3] == "failing", bool(found[4]), mark=found[5], sealed_to=found[6] or "")
-
-
-def saves_only_by_clock(tags: Mapping[str, str]) -> bool:
-    """Whether the server has a version before 0.5, which neither saves after a change nor announces its ``backup.seal_to``."""
-    return tags.get("build", "").startswith(("0.1.", "0.2.", "0.3.", "0.4."))
 
 
 def short_key(seal_to: str) -> str:

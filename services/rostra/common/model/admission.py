@@ -9,7 +9,6 @@ Servers, joining nodes and backups share them.
 import base64
 import hashlib
 import uuid
-from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from msgspec import Struct
@@ -21,12 +20,12 @@ from rostra.common.model.servers import host_in
 ADMISSION_TAG: Final = "admit"
 """The gossip tag of a server that issues certificates: ``PORT:AUTHORITY``, the admission port and the CA's short fingerprint."""
 ADMISSION_HOST_TAG: Final = "admit_host"
-"""The gossip tag with the IP address of the admission port, if it differs from the member's. Versions before 0.6 ignore it."""
+"""The gossip tag with the IP address of the admission port, if it differs from the member's."""
 EPOCH_TAG: Final = "epoch"
 """The gossip tag in which a server announces the epoch of the secrets in its log."""
 NODE_URI: Final = "rostra:node:"
-"""The prefix of a subject alternative name in a node's certificate; the node's name in lower case follows. Servers before version 0.4 omit
-it."""
+"""The prefix of a subject alternative name in a node's certificate; the node's name in lower case follows. A certificate that version
+0.3 has stored lacks it."""
 LINK_PREFIX: Final = "link-"
 """A link is admitted as a member with this prefix before its name."""
 LINK_HOST: Final = "link.invalid"
@@ -134,11 +133,6 @@ def epoch_of(server: Member) -> int:
     """Returns the epoch in the server's gossip tag, or 0 if there is none. The tag is not authenticated."""
     text = server.tags.get(EPOCH_TAG, "")
     return int(text) if text.isascii() and text.isdecimal() and len(text) <= 20 else 0
-
-
-def is_before_reports(tags: Mapping[str, str]) -> bool:
-    """Whether the agent runs version 0.3, which has admission, but neither fetches gossip keys nor stores the secrets in its log."""
-    return tags.get("build", "").startswith("0.3.")
 
 
 def short_fingerprint(fingerprint: bytes) -> str:

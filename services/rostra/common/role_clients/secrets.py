@@ -34,16 +34,12 @@ class Follower(Struct, frozen=True):
     name: str
     is_server: bool = False
     is_alive: bool = True
-    is_older: bool = False
-    """Whether it is a client of version 0.3, which gets its keys by gossip, and the CA when it renews its certificate."""
     epoch: int = 0
     """The epoch that it has reported, or 0 if it has reported none."""
     has_keys: bool = False
     """Whether it has the current gossip keys."""
     has_authority: bool = False
     """Whether it has completed its part of the CA rotation."""
-    renews_ns: int = 0
-    """For a client of version 0.3, the latest time of its next certificate renewal."""
 
     @property
     def has_all(self) -> bool:
@@ -61,8 +57,6 @@ class SavingServer(Struct, frozen=True, kw_only=True):
     """Whether its newest backup has the current members and secrets."""
     is_failing: bool
     """Whether its last attempt to save a backup failed."""
-    is_older: bool
-    """Whether it runs version 0.4. If so, ``is_current`` and ``own_key`` are unknown."""
     own_key: str
     """The last 8 characters of its own backup key (``backup.seal_to``), or "off". Empty if it uses the cluster's key."""
     saved_ns: int
@@ -94,8 +88,8 @@ class SecretsStatus(Struct, frozen=True):
     authority_step: int = 0
     """1 while all members are made to trust both CAs, and 0 when the result is committed."""
     followers: tuple[Follower, ...] = ()
-    backup_key: str | None = None
-    """The public key that encrypts backups, or empty if there is none. None if the leader runs version 0.4."""
+    backup_key: str = ""
+    """The public key that encrypts backups, or empty if there is none."""
     saving_servers: tuple[SavingServer, ...] = ()
     dates: SecretDates = SecretDates()
     skipped_clients: tuple[Follower, ...] = ()
@@ -141,7 +135,7 @@ class Holders(Struct, frozen=True):
 
 
 class SecretsClient(ServerClient):
-    """Inspects and rotates the secrets. A server before version 0.4 responds with ``Unsupported``."""
+    """Inspects and rotates the secrets."""
 
     stub = SecretsServiceStub
 
@@ -178,13 +172,11 @@ class SecretsClient(ServerClient):
         return _status((await self._call("ChangeGossipKey", request, RetryPolicy.FREELY, wait_s=FOLLOW_S)).status)
 
     async def change_backup_key(self, key: str) -> SecretsStatus:
-        """Sets the public key that encrypts backups, and returns once it is committed. A server before version 0.5 responds with
-        ``Unsupported``."""
+        """Sets the public key that encrypts backups, and returns once it is committed."""
         return _status((await self._call("ChangeBackupKey", secrets_pb2.ChangeBackupKeyRequest(key=key), RetryPolicy.FREELY)).status)
 
     async def recovery_mark(self) -> RecoveryMark:
-        """Returns the digest that a current backup must match, as of every acknowledged write. A server before version 0.5 responds with
-        ``Unsupported``."""
+        """Returns the digest that a current backup must match, as of every acknowledged write."""
         response = await self._call("GetRecoveryMark", secrets_pb2.GetRecoveryMarkRequest())
         return RecoveryMark(response.mark, response.backup_key)
 
@@ -199,7 +191,7 @@ def _status(message: secrets_pb2.SecretsStatus) -> SecretsStatus:
         authority=message.authority,
         authority_step=message.authority_step,
         followers=tuple(map(_follower, message.followers)),
-        backup_key=message.backup_key if message.HasField("backup_key") else None,
+        backup_key=message.backup_key,
         saving_servers=tuple(servers),
         dates=dates_from_proto(message.dates),
         skipped_clients=tuple(map(_follower, message.skipped_clients)),

@@ -7,7 +7,7 @@ from prometheus_client import REGISTRY
 from rostra.catalog.admission import secrets as keeper
 from rostra.catalog.admission.steps import MAX_KEYS, followers_of, next_step, with_new_key, with_single_step
 from rostra.common.admission.invitation import read_invitation
-from rostra.common.model.access import Invitation, Membership
+from rostra.common.model.access import Invitation, Membership, NoteMember
 from rostra.common.model.admission import fingerprint_of
 from rostra.common.model.members import MemberStatus
 from rostra.common.role_clients.gossip import KeyAction
@@ -68,22 +68,28 @@ async def test_a_client_gets_no_address_of_another_member(world: World) -> None:
 
 
 async def test_voters_are_waited_for_also_when_they_are_off_and_clients_are_not(world: World) -> None:
-    for name in ("off", "old"):
-        await admitted(world, name)
+    await admitted(world, "off")
     await SecretsClient(world.channel).start_rotation(SecretKind.AUTHORITY)
     members = {
         "off": replace(member("off"), status=MemberStatus.FAILED),
-        "old": member("old", build="0.3.0"),
         "stranger": member("stranger"),
     }
     world.gossip.change(members["off"])
 
     def found() -> dict[str, Follower]:
-        return {each.name: each for each in followers_of(world.role.driver.state.store, members, ["voter"], ["old"], 5, 0)}
+        return {each.name: each for each in followers_of(world.role.driver.state.store, members, ["voter"])}
 
     await world.until(lambda: "off" not in found())
     assert (found()["voter"], "stranger" in found()) == (Follower("voter", is_server=True, is_alive=False), False)
-    assert (found()["old"].is_older, found()["old"].has_keys, found()["old"].has_authority) == (True, True, False)
+
+
+async def test_an_epoch_that_was_stored_for_a_client_that_fetched_no_keys_confirms_none_until_it_reports(world: World) -> None:
+    secret, store = await admitted(world, "web"), world.role.driver.state.store
+    record = store.access.member("web")
+    await world.role.writes.write(NoteMember(record.accessor_id, record.create_index, Membership(epoch=1)))
+    assert [each.has_keys for each in followers_of(store, {"web": member("web")}, []) if each.name == "web"] == [False]
+    await reports(world).accept("web", secret, Membership(epoch=1))
+    assert [each.has_keys for each in followers_of(store, {"web": member("web")}, []) if each.name == "web"] == [True]
 
 
 @pytest.mark.parametrize("steps", [0, 1])
@@ -96,8 +102,8 @@ def test_a_key_of_a_change_under_way_is_replaced_too_and_the_one_in_use_stays_un
     assert next_step(next_step(again, [HAS_ALL]), [HAS_ALL]) == replace(FIRST, gossip_keys=(NEWER,))
 
 
-def test_the_gossip_key_changes_while_the_authority_waits_for_an_older_client() -> None:
-    following = next_step(replace(with_new_key(FIRST, NEW), trusts_former=True), [Follower("old", has_keys=True)])
+def test_the_gossip_key_changes_while_the_authority_waits() -> None:
+    following = next_step(replace(with_new_key(FIRST, NEW), trusts_former=True), [Follower("web", has_keys=True)])
     assert (following.gossip_keys, following.trusts_former) == ((NEW, OLD), True)
 
 

@@ -6,7 +6,6 @@ from rostra.catalog.admission.slow_clients import SlowClients
 from rostra.common.role_clients.secrets import Follower
 
 WEB = Follower("web")
-RENEWAL_S = 1000
 
 
 def skips(patience, now, *followers, epoch=2, reported=1):
@@ -16,7 +15,7 @@ def skips(patience, now, *followers, epoch=2, reported=1):
 
 @pytest.fixture
 def patience():
-    patience = SlowClients(RENEWAL_S)
+    patience = SlowClients()
     assert skips(patience, 0, WEB) == []
     return patience
 
@@ -46,8 +45,3 @@ def test_a_server_is_never_skipped_and_clients_get_their_time_after_it(patience)
 def test_a_large_cluster_has_the_time_to_spread_its_reports(patience):
     others = [Follower(str(number), has_keys=True, has_authority=True) for number in range(5000)]
     assert (skips(patience, 200, WEB, *others), skips(patience, 211, WEB, *others)) == ([], ["web"])
-
-
-def test_an_older_client_has_the_time_to_renew(patience):
-    older = Follower("web", is_older=True, has_keys=True)
-    assert (skips(patience, RENEWAL_S, older), skips(patience, RENEWAL_S + 61, older)) == ([], ["web"])

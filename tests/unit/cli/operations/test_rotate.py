@@ -10,11 +10,11 @@ from rostra.cli.http_api import Refused
 
 from ..scripted_agent import Agent
 
-OLDER = {"Node": "old", "Server": False, "Alive": True, "RenewsBy": "2027-01-02T03:04:05Z"}
+WEB = {"Node": "web", "Server": False, "Alive": True}
 
 
 def status(step: int, *waiting: dict[str, Any]) -> dict[str, Any]:
-    return {"Nodes": 2, "OlderClients": ["old"], "Authority": {"Step": step, "Steps": 2, "Waiting": waiting}}
+    return {"Nodes": 2, "SkippedClients": [], "Authority": {"Step": step, "Steps": 2, "Waiting": waiting}}
 
 
 @pytest.fixture(autouse=True)
@@ -22,11 +22,11 @@ def _no_pause(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rotate, "POLL_INTERVAL_S", 0.0)
 
 
-def test_the_progress_outlasts_an_election_and_says_what_an_older_client_needs(capsys: pytest.CaptureFixture[str]) -> None:
-    rotate.rotate_secret(Agent(status(2), status(1, OLDER), Refused("reading", 500, "No cluster leader"), status(2)), "authority")
+def test_the_progress_outlasts_an_election(capsys: pytest.CaptureFixture[str]) -> None:
+    rotate.rotate_secret(Agent(status(2), status(1, WEB), Refused("reading", 500, "No cluster leader"), status(2)), "authority")
     printed = capsys.readouterr()
-    assert "Version 0.3 runs on old: upgrade it, or wait until 2027-01-02 03:04 UTC." in printed.out
-    assert ("Changed the CA on 2 nodes" in printed.out, "trust the old CA" in printed.err) == (True, True)
+    assert "Waiting for web." in printed.out
+    assert ("Changed the CA on 2 nodes" in printed.out, printed.err) == (True, "")
 
 
 def test_a_change_names_the_clients_that_it_has_treated_as_off(capsys: pytest.CaptureFixture[str]) -> None:
@@ -38,7 +38,7 @@ def test_a_change_names_the_clients_that_it_has_treated_as_off(capsys: pytest.Ca
 
 def test_a_command_that_is_refused_meanwhile_says_that_the_change_goes_on(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(Refused):
-        rotate.rotate_secret(Agent(status(1), status(1, OLDER), Refused("reading", 403, "ACL not found")), "authority")
+        rotate.rotate_secret(Agent(status(1), status(1, WEB), Refused("reading", 403, "ACL not found")), "authority")
     printed = capsys.readouterr()
     assert (
         "Waiting for the rotation that is already in progress" in printed.err,

@@ -13,7 +13,7 @@ OLD_KEY, OLD = new_key()
 
 
 def status(**server):
-    usual = {"Node": "s1", "Saves": True, "Current": False, "Failing": False, "Older": False, "OwnKey": ""}
+    usual = {"Node": "s1", "Saves": True, "Current": False, "Failing": False, "OwnKey": ""}
     return {"Nodes": 1, "Backups": {"Key": OLD, "Servers": [usual | server]}}
 
 
@@ -29,8 +29,8 @@ def test_the_file_keeps_its_keys(tmp_path, capsys, encoding):
 
 @pytest.mark.parametrize(
     ("text", "response", "error"),
-    [("{}", status(), BadRequest), (OLD_KEY, status(OwnKey="off"), Conflict), (OLD_KEY, {}, Conflict)],
-    ids=["no keys", "a setting", "a leader of 0.4"],
+    [("{}", status(), BadRequest), (OLD_KEY, status(OwnKey="off"), Conflict)],
+    ids=["no keys", "a setting"],
 )
 def test_a_refusal_leaves_the_file_alone(tmp_path, text, response, error):
     file = tmp_path / "backup.key"
@@ -51,8 +51,6 @@ def test_a_private_key_is_not_sent():
         (status(Current=True), "contains the current members"),
         (status(Saves=False), "No server has -backup-to"),
         (status(Failing=True), "Backups are failing on s1"),
-        (status(Older=True), "Version 0.4 runs on s1"),
-        ({"Nodes": 1}, "only on a schedule"),
     ],
 )
 def test_the_advice_to_save_by_hand_comes_only_if_the_servers_do_not(monkeypatch, capsys, last, said):

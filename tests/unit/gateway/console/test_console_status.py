@@ -1,7 +1,6 @@
 """The verdicts of ``rostra status``."""
 
 import asyncio
-import re
 from pathlib import Path
 from unittest.mock import patch
 
@@ -142,7 +141,7 @@ def test_certificates(members, sees_all, expected, said):
 
 
 def backing_up(*tags, last=MemberStatus.ALIVE):
-    found = [with_tags(f"s{number}", **({"backup": tag} if tag else {})) for number, tag in enumerate(tags)]
+    found = [with_tags(f"s{number}", **({"backup": f"{tag}:has=,"} if tag else {})) for number, tag in enumerate(tags)]
     return [*found[:-1], replace(found[-1], status=last)]
 
 
@@ -170,7 +169,6 @@ def test_backups(servers, expected, said):
 
 KEY, OTHER_KEY = "age1" + "q" * 58, "age1" + "z" * 58
 CURRENT = {"backup": f"3600:9000:ok:has=ab,{KEY}", "epoch": "1"}
-OF_0_4 = {"backup": "3600:8000:ok", "epoch": "1", "build": "0.4.0"}
 OPEN = {"backup": f"3600:9000:ok:has=,{KEY}", "seal": KEY[-8:]}
 
 
@@ -183,27 +181,16 @@ OPEN = {"backup": f"3600:9000:ok:has=,{KEY}", "seal": KEY[-8:]}
         ([CURRENT], None, "unknown", "No server has confirmed"),
         ([CURRENT, {"seal": OTHER_KEY[-8:]}], "ab", "warning", "age1…qqqqqqqq on s0; age1…zzzzzzzz on s1."),
         ([CURRENT, {"seal": KEY[-8:]}], "ab", "passing", "1 of 2"),
-        ([CURRENT, OF_0_4], "ab", "passing", "Backups of s1 may lack"),
-        ([OF_0_4], None, "unknown", "only on a schedule"),
         ([OPEN, OPEN], None, "passing", f"It is encrypted to {KEY}."),
         ([OPEN, {}], None, "warning", "none on s1"),
         ([OPEN, {"backup": "3600:9000:ok:has=-,"}], None, "warning", "current backup key"),
     ],
 )
 def test_backups_pass_only_with_the_present_secrets_and_one_key(tags, mark, expected, said):
-    servers = [with_tags(f"s{number}", **{"build": "0.5.0", **each}) for number, each in enumerate(tags)]
+    servers = [with_tags(f"s{number}", **each) for number, each in enumerate(tags)]
     verdict = backups_verdict(servers, 10_000, (mark and RecoveryMark(mark, KEY)) if needs_mark(servers) else RecoveryMark())
     assert verdict.state == expected
     assert said in verdict.text
-
-
-def test_without_a_leader_the_backups_row_names_only_servers_that_announce_an_old_version():
-    current = [with_tags("s0", build="0.5.0", **CURRENT), with_tags("s1", build="0.10.0", **CURRENT), with_tags("s2", **CURRENT)]
-    verdict = backups_verdict(current, 10_000, None)
-    assert (verdict.state, verdict.advice) == ("unknown", "Try again when the cluster has a leader.")
-    assert not re.search(r"(?i)version|upgrade", verdict.text)
-    mixed = backups_verdict([*current, with_tags("old", **OF_0_4)], 10_000, None)
-    assert mixed.advice == f"{verdict.advice} Servers older than version 0.5 cannot confirm it: upgrade old."
 
 
 @pytest.mark.parametrize(
@@ -321,7 +308,7 @@ def test_services(processes, expected, dns):
 
 
 LATE_AND_FULL = {"heartbeats": {"delay_ms": 2000}, "reached_limit": "agentless.max_instances", "unconfirmed_instances": 1}
-BAD_BACKUPS = [{"backup": "3600:9000:failing"}, {"backup": "3600:9000:ok:kept"}, {**CURRENT, "seal": OTHER_KEY[-8:]}]
+BAD_BACKUPS = [{"backup": "3600:9000:failing:has=cd,"}, {"backup": "3600:9000:ok:kept:has=cd,"}, {**CURRENT, "seal": OTHER_KEY[-8:]}]
 
 
 @pytest.mark.parametrize(
@@ -332,9 +319,7 @@ BAD_BACKUPS = [{"backup": "3600:9000:failing"}, {"backup": "3600:9000:ok:kept"},
             ["No gateway replica", "delayed by 2.0 s", "max_instances", "excluded from DNS"],
         ),
         (
-            backups_verdict(
-                [with_tags(f"s{n}", build="0.5.0", **each) for n, each in enumerate(BAD_BACKUPS)], 10_000, RecoveryMark("cd", KEY)
-            ),
+            backups_verdict([with_tags(f"s{n}", **each) for n, each in enumerate(BAD_BACKUPS)], 10_000, RecoveryMark("cd", KEY)),
             ["overdue on s0", "deleted on s1", "yet on s2", "different keys"],
         ),
         (verdicts.services_verdict([process("dns", "down"), process("catalog", "waiting")]), ["dns is down", "catalog is waiting"]),

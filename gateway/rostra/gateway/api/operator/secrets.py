@@ -6,18 +6,16 @@ Raft follower. An *invitation* is a secret with which a new machine joins. A *re
 inbound *link* is another cluster that may read this one.
 """
 
-from collections.abc import Awaitable, Sequence
+from collections.abc import Sequence
 from functools import partial
 
-from msgspec import UNSET, Struct, UnsetType, field
+from msgspec import Struct, field
 from msgspec.structs import astuple
 
 from rostra.common.access.levels import Resource
-from rostra.common.model.admission import fingerprint_of, is_before_reports
-from rostra.common.model.members import MemberStatus
-from rostra.common.model.servers import is_server
+from rostra.common.model.admission import fingerprint_of
 from rostra.common.role_clients.secrets import Follower, SavingServer, SecretKind, SecretsStatus
-from rostra.errors import BadRequest, Conflict, Unsupported
+from rostra.errors import BadRequest, Conflict
 from rostra.gateway.api.acl.records import format_time
 from rostra.gateway.api.base.endpoint_group import EndpointGroup
 from rostra.gateway.api.base.permissions import ACL_READ, ACL_WRITE, READ, WRITE, Requirement
@@ -25,17 +23,14 @@ from rostra.gateway.api.base.route import RateLimiting, Route
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Request
 from rostra.gateway.http.response import HttpResponse
-from rostra.views.access.callers import current_caller
 
 
 class WaitingRecord(Struct, rename="pascal"):
-    """A node that has not adopted the current step of a rotation. A client of version 0.3 adopts a new CA only when it renews its
-    certificate, which happens by ``renews_by``."""
+    """A node that has not adopted the current step of a rotation."""
 
     node: str
     server: bool
     alive: bool
-    renews_by: str | UnsetType = UNSET
 
 
 class ChangeRecord(Struct, rename="pascal"):
@@ -56,12 +51,12 @@ class SavingRecord(Struct, rename="pascal"):
     current: bool
     """Whether its newest backup has the current members and secrets."""
     failing: bool
-    older: bool
-    """Whether it runs version 0.4, which saves only on a schedule."""
     own_key: str
     """The last characters of its ``backup.seal_to`` setting, if that is set."""
     save_time: str | None
     sealed_to: str
+    older: bool = False
+    """Always false. The commands and the console of version 0.12 require the field."""
 
 
 class BackupsRecord(Struct, rename="pascal"):
@@ -90,19 +85,20 @@ class DatesRecord(Struct, rename="pascal"):
 class SecretsRecord(Struct, rename="pascal"):
     """The status of the cluster's secrets.
 
-    ``epoch`` is their generation number, and ``fingerprint`` the SHA-256 of the current CA. ``older_clients`` are the live clients of
-    version 0.3. ``skipped_clients`` did not adopt a step in time, and count as offline. A leader of version 0.4 reports no ``backups``.
+    ``epoch`` is their generation number, and ``fingerprint`` the SHA-256 of the current CA. ``skipped_clients`` did not adopt a step in
+    time, and count as offline.
     """
 
     epoch: int
     fingerprint: str
     nodes: int
-    older_clients: Sequence[str]
     gossip_key: ChangeRecord
     authority: ChangeRecord
     dates: DatesRecord
     skipped_clients: Sequence[str]
-    backups: BackupsRecord | UnsetType = UNSET
+    backups: BackupsRecord
+    older_clients: Sequence[str] = ()
+    """Always empty. The commands and the console of version 0.12 require the field."""
 
 
 class HolderRecord(Struct, rename="pascal"):
@@ -186,24 +182,13 @@ class SecretsEndpoints(EndpointGroup):
         return self._json(request, ExportRecord(await self._backends.secrets.export()))
 
     async def status(self, request: Request) -> HttpResponse:
-        return await self._status_response(request, self._backends.secrets.status())
+        return self._render(request, await self._backends.secrets.status())
 
     async def start_rotation(self, kind: SecretKind, request: Request) -> HttpResponse:
-        return await self._status_response(request, self._backends.secrets.start_rotation(kind))
+        return self._render(request, await self._backends.secrets.start_rotation(kind))
 
     async def change_backup_key(self, request: Request) -> HttpResponse:
-        try:
-            status = await self._backends.secrets.change_backup_key(decode_body(request.body, BackupKeyBody).key)
-        except Unsupported:
-            raise Conflict("cannot change the backup key: not all servers support this yet; upgrade them") from None
-        return self._render(request, status)
-
-    async def _status_response(self, request: Request, call: Awaitable[SecretsStatus]) -> HttpResponse:
-        try:
-            status = await call
-        except Unsupported:
-            raise Conflict(await self._old_servers_message()) from None
-        return self._render(request, status)
+        return self._render(request, await self._backends.secrets.change_backup_key(decode_body(request.body, BackupKeyBody).key))
 
     def _render(self, request: Request, status: SecretsStatus) -> HttpResponse:
         # the log has no secrets, so there is nothing to rotate
@@ -212,29 +197,17 @@ class SecretsEndpoints(EndpointGroup):
         followers = status.followers
         keys = ChangeRecord(status.gossip_step or 3, 3, [_waiting_record(each) for each in followers if not each.has_keys])
         authority = ChangeRecord(status.authority_step or 2, 2, [_waiting_record(each) for each in followers if not each.has_authority])
-        older = [each.name for each in followers if each.is_older]
         fingerprint = fingerprint_of(status.authority).hex()
-        backups = UNSET if status.backup_key is None else BackupsRecord(status.backup_key, [*map(_saving_record, status.saving_servers)])
+        backups = BackupsRecord(status.backup_key, [*map(_saving_record, status.saving_servers)])
         dates = DatesRecord(*map(_date, astuple(status.dates)))
         skipped = [each.name for each in status.skipped_clients]
-        record = SecretsRecord(status.epoch, fingerprint, len(followers), older, keys, authority, dates, skipped, backups)
+        record = SecretsRecord(status.epoch, fingerprint, len(followers), keys, authority, dates, skipped, backups)
         return self._json(request, record)
-
-    async def _old_servers_message(self) -> str:
-        """Returns the error for servers that cannot rotate secrets. It names those that gossip shows with version 0.3. No server has
-        checked the token, so only this agent's rules decide which names the token may see."""
-        members, _ = await self._backends.gossip.list_members(status=MemberStatus.ALIVE)
-        caller = await current_caller(self._backends.callers)
-        older = (each.name for each in members if is_server(each.tags, self._settings.datacenter) and is_before_reports(each.tags))
-        names = ", ".join(name for name in older if caller is None or caller.allows(Resource.NODE, READ, name))
-        if not names:
-            return "cannot rotate secrets: not all servers support this yet; upgrade them"
-        return f"cannot rotate secrets until all servers run version 0.4 or later: upgrade {names}"
 
 
 def _saving_record(server: SavingServer) -> SavingRecord:
     newest = _date(server.saved_ns), server.sealed_to
-    return SavingRecord(server.name, server.saves, server.is_current, server.is_failing, server.is_older, server.own_key, *newest)
+    return SavingRecord(server.name, server.saves, server.is_current, server.is_failing, server.own_key, *newest)
 
 
 def _date(date_ns: int) -> str | None:
@@ -242,6 +215,4 @@ def _date(date_ns: int) -> str | None:
 
 
 def _waiting_record(follower: Follower) -> WaitingRecord:
-    return WaitingRecord(
-        follower.name, follower.is_server, follower.is_alive, format_time(follower.renews_ns) if follower.is_older else UNSET
-    )
+    return WaitingRecord(follower.name, follower.is_server, follower.is_alive)

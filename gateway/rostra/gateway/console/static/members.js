@@ -112,14 +112,13 @@ function progress({ found, secrets, failure }) {
 }
 
 /** @param {Removal} removal */
-const warnings = ({ found, revokes, unrenewed, secrets }) =>
+const warnings = ({ found, revokes, unrenewed }) =>
   [
     found.InvitationID && t(found.InvitationRevoked ? "member.revoked" : "member.invitation", { id: found.InvitationID }),
     revokes && !found.InvitationRevoked && t("member.none_revoked"),
     found.Services.length > 0 && t("member.services", { names: found.Services.join(", ") }),
     found.Server && t("member.server"),
     unrenewed.length > 0 && t("member.unrenewed", { names: listed(unrenewed) }),
-    secrets?.OlderClients.length > 0 && t("member.older", { names: listed(secrets.OlderClients) }),
   ].filter(Boolean);
 
 /** Whether a rotation has finished on all nodes. @param {any} change */

@@ -996,10 +996,6 @@ const WORDS = {
     "These nodes have not renewed their certificates yet: {names}. Until they do, the servers may still accept the removed node's certificate if it was issued before an upgrade.",
     "这些节点尚未续期证书：{names}。在此之前，如果被移除节点的证书是升级前签发的，服务器可能仍会接受它。",
   ],
-  "member.older": [
-    "Clients of version 0.3 disclose new gossip keys to anyone who has the old key. Upgrade {names}, then run: rostra rotate gossip-key",
-    "0.3 版客户端会把密钥告诉任何持有旧密钥的一方。请升级 {names}，然后运行：rostra rotate gossip-key",
-  ],
 
   // Charts
   "chart.time": ["Time ({zone})", "时间（{zone}）"],

@@ -15,7 +15,7 @@ export function backups(page) {
     each.subject === "backups" && each.state !== "passing"
   );
   return [
-    withResponse(page, "keyring", SECRETS, ({ Backups }) => (Backups ? view(Backups.Servers) : h("p", null, t("backups.old_leader")))),
+    withResponse(page, "keyring", SECRETS, ({ Backups }) => view(Backups.Servers)),
     problem && h("p", { class: "notice" }, mark(problem.state), " ", problem.text, " ", problem.advice),
   ];
 }
@@ -46,10 +46,9 @@ function restoreCell(server) {
  * Determines whether a server's backup could restore the cluster. Returns a state, and the translation keys of the result and its reason.
  * @param {any} server
  */
-function restoreStatus({ Saves, SaveTime, Older, Current, Failing, SealedTo }) {
+function restoreStatus({ Saves, SaveTime, Current, Failing, SealedTo }) {
   if (!Saves) return ["warning", "backups.no", "backups.off"];
   if (!SaveTime) return [Failing ? "critical" : "warning", "backups.no", "backups.none"];
-  if (Older) return ["unknown", "state.unknown", "backups.older"];
   if (!Current) return ["warning", "backups.outdated", "backups.behind"];
   if (Failing) return ["warning", "state.unknown", "backups.unreachable"];
   return ["passing", "backups.yes", SealedTo ? "backups.sealed" : "backups.plain"];

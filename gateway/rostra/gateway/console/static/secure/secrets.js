@@ -5,7 +5,7 @@ import { h } from "../dom.js";
 import { isOver, listed, namesOf, SECRETS } from "../members.js";
 import { mark, table } from "../parts.js";
 import { to } from "../routes.js";
-import { exactly, since } from "../times.js";
+import { since } from "../times.js";
 import { t } from "../words.js";
 import { withResponse } from "./sections.js";
 
@@ -26,7 +26,7 @@ function view(page, { Dates, GossipKey, Authority, Backups }) {
   const rows = [
     { name: "gossip-key", age: age(Dates.GossipKey, Dates.First), state: progress("gossip-key", GossipKey) },
     { name: "authority", age: age(Dates.Authority, Dates.First), state: progress("authority", Authority) },
-    { name: "backup-key", age: Backups?.Key !== "" && age(Dates.BackupKey, Dates.First), state: backupKey(Backups) },
+    { name: "backup-key", age: Backups.Key !== "" && age(Dates.BackupKey, Dates.First), state: backupKey(Backups) },
     { name: "token", age: tokens, state: h("a", { href: to("acls/tokens", { q: "global-management" }) }, t("secrets.show_tokens")) },
   ];
   /** @type {import("../parts.js").Column[]} */
@@ -70,20 +70,16 @@ function progress(name, change) {
   if (isOver(change)) return t("secrets.at_rest");
   const { Step, Steps, Waiting } = change;
   const offline = Waiting.filter((node) => !node.Alive);
-  const older = name === "authority" ? Waiting.filter((node) => node.RenewsBy) : [];
-  const renewed_ms = Math.max(...older.map((node) => Date.parse(node.RenewsBy)));
   const sentences = [
     t(Step < Steps ? `secrets.${name}_${Step}` : "secrets.no_step"),
     Waiting.length > 0 && t("secrets.waiting", { names: listed(namesOf(Waiting)) }),
     offline.length > 0 && t("member.key_waits", { names: listed(namesOf(offline)) }),
-    older.length > 0 && t("secrets.older", { names: listed(namesOf(older)), time: exactly(renewed_ms) }),
   ];
   return [mark("warning"), " ", sentences.filter(Boolean).join(" ")];
 }
 
-/** @param {{Key: string, Servers: any[]} | undefined} backups */
+/** @param {{Key: string, Servers: any[]}} backups */
 function backupKey(backups) {
-  if (!backups) return t("backups.old_leader");
   const own = backups.Servers.filter((server) => server.OwnKey);
   return [
     backups.Key ? t("secrets.sealed", { key: shortKey(backups.Key) }) : t("secrets.no_key"),

@@ -105,10 +105,6 @@ addWords({
   ],
   "secrets.no_step": ["No steps remain.", "没有剩余步骤。"],
   "secrets.waiting": ["Waiting for {names}.", "正在等待 {names}。"],
-  "secrets.older": [
-    "Version 0.3 is running on {names}. Upgrade these nodes, or wait until {time}.",
-    "{names} 运行 0.3 版：请升级，或等到 {time}。",
-  ],
   "secrets.sealed": ["New backups are encrypted with {key}.", "新备份使用 {key} 加密。"],
   "secrets.no_key": ["No backup key is set.", "集群没有备份密钥。"],
   "secrets.own_key": ["The setting backup.seal_to overrides this on {names}.", "在 {names} 上以 backup.seal_to 设置为准。"],
@@ -120,10 +116,6 @@ addWords({
   "backups.outdated": ["outdated", "已过时"],
   "backups.off": ["Backups are disabled on this server. Start it with -backup-to.", "该服务器不保存备份。请使用 -backup-to 启动。"],
   "backups.none": ["This server has not reported a backup.", "该服务器没有已知的备份。"],
-  "backups.older": [
-    "This server runs an older version, which does not report the members and secrets in its backups.",
-    "该服务器版本较旧，不报告备份包含哪些成员和机密。",
-  ],
   "backups.behind": [
     "A restore may bring back removed members and old secrets. A new backup is pending.",
     "它可能恢复出旧的成员和机密，新备份待保存。",
@@ -138,10 +130,6 @@ addWords({
     "包含当前的成员和机密。未加密：任何读取者都能冒充服务器。",
   ],
   "backups.failing": ["The last backup attempt failed.", "上次保存失败。"],
-  "backups.old_leader": [
-    "Unknown: the leader does not report backup status. Check that all servers are upgraded.",
-    "未知：leader 未报告备份状态。请确认所有服务器均已升级。",
-  ],
   "backups.limits": [
     "A backup is verified only when it is saved. To list all backups, run rostra snapshot list. To verify one with your key, run rostra snapshot inspect.",
     "服务器仅在保存时校验备份。rostra snapshot list 列出所有文件，rostra snapshot inspect 使用你的密钥检查文件。",
