@@ -5,7 +5,6 @@ import signal
 import httpx
 import pytest
 
-from tests.process.deploy.previous import NoHistory, commit_of, prepared_version
 from tests.process.harness.defaults import SOON_S
 from tests.process.harness.machines import site_in
 from tests.support.ports import free_port
@@ -87,24 +86,3 @@ def test_replicas_wait_for_the_restore_of_a_lost_cluster_and_sign_off(tmp_path):
 
         new.stop(signal.SIGINT)
         assert [each["Node"] for each in server.api.get("/v1/acl/nodes").json()] == [old_name, "server"]
-
-
-def test_a_replica_waits_until_the_last_server_of_version_0_5_is_upgraded(tmp_path):
-    try:
-        older = prepared_version(commit_of("0.5.0"))
-    except NoHistory as error:
-        pytest.skip(str(error))
-    with site_in(tmp_path) as site:
-        present, site.program = site.program, older
-        old = site.first("old")
-        site.program = present
-        new = site.machine("new").start(f"-invite={old.invite(Server=True)}").serves()
-        eventually(lambda: new.voters() == {"old", "new"}, SOON_S)
-        for server in (old, new):
-            assert "-edge is not supported by this agent or by some servers" in server.run("invite", "-edge").stderr
-        replica = start_replica(site, "dns", old, f"-invite={old.invite()}")
-        replica.processes[0].wait_for_line("the server does not support replicas|cannot admit replicas until", SOON_S)
-        assert [each["Node"] for each in new.api.get("/v1/acl/nodes").json()] == ["new", "old"]
-        old.kill()
-        old.start()
-        serves(replica, new)

@@ -1,12 +1,10 @@
 """Services in the configuration files of a secure cluster's clients, with real processes."""
 
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from rostra.common.admission.invitation import read_invitation
-from tests.process.deploy.previous import NoHistory, commit_of, prepared_version
 from tests.process.harness.defaults import SOON_S
 from tests.process.harness.machines import Machine, Site, site_in
 from tests.support.waiting import eventually
@@ -73,33 +71,3 @@ def test_a_node_registers_what_its_policies_permit(site: Site) -> None:
     for state, addresses in (("fail", []), ("pass", [client.host])):
         assert client.api.put(f"/v1/agent/check/{state}/service:blog").is_success
         eventually(lambda addresses=addresses: first.dns.addresses("blog.service.consul") == addresses, SOON_S, "its check goes on")
-
-
-def test_policies_during_an_upgrade_from_the_last_release(tmp_path: Path) -> None:
-    try:
-        released = prepared_version(commit_of("0.4.0"))
-    except NoHistory as error:
-        pytest.skip(str(error))
-    with site_in(tmp_path) as site:
-        present, site.program = site.program, released
-        old = site.first("old")
-        site.program = present
-        client = site.machine("client").start(f"-invite={old.invite()}", SERVICES).serves()
-        old.cli("acl", "policy", "create", "-name=blog", '-rules=service "blog" { policy = "write" }')
-        for asked in (old, client):
-            assert "-policy is not supported" in asked.run("invite", "-policy=blog").stderr
-            assert "rostra node grant is not supported" in asked.run("node", "grant", "client", "-policy=blog").stderr
-        assert client.api.get("/v1/acl/nodes").json()[0]["Policies"] is None
-        assert old.run("explain", "consul").stderr == ""
-
-        new = site.machine("new").start(f"-invite={old.invite(Server=True)}").serves()
-        assert "-policy is not supported" in new.run("invite", "-policy=blog").stderr
-        assert len(new.api.get("/v1/acl/invitations").json()) == 2
-        new.cli("node", "grant", "client", "-policy=blog")
-        eventually(lambda: old.dns.addresses("blog.service.consul") == [client.host], SOON_S)
-
-        old.kill()
-        invitation = old.start().serves().invite(Policies=[{"Name": "blog"}])
-        site.program = released
-        late = site.machine("late").start(f"-invite={invitation}", SERVICES)
-        eventually(lambda: late.host in old.dns.addresses("blog.service.consul"), SOON_S, "an old client uses its policy")

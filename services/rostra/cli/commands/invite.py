@@ -11,9 +11,7 @@ from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, OK, Api, Refused, path_of
 from rostra.cli.output import print_error, print_json, print_line
 from rostra.common.model.admission import node_accessor
-from rostra.errors import BadRequest, NotFound, Unsupported
-
-NOT_IMPLEMENTED = 501
+from rostra.errors import BadRequest, NotFound
 
 
 def run(arguments: Sequence[str]) -> None:
@@ -45,20 +43,7 @@ def run(arguments: Sequence[str]) -> None:
         request_body["Edge"] = True
     if options.policy:
         request_body["Policies"] = [{"Name": name} for name in options.policy]
-    try:
-        created = json.loads(
-            api.request("PUT", "/v1/acl/invitation", "creating the invitation", body=json.dumps(request_body).encode()).body
-        )
-    except Refused as error:
-        if options.edge and (error.code == NOT_IMPLEMENTED or 'unknown field "Edge"' in error.reason):
-            raise Unsupported(
-                "-edge is not supported by this agent or by some servers. Upgrade them, or check that all servers are running"
-            ) from None
-        if options.policy and (error.code == NOT_IMPLEMENTED or 'unknown field "Policies"' in error.reason):
-            raise Unsupported(
-                "-policy is not supported by this agent or by some servers. Upgrade them, or check that all servers are running"
-            ) from None
-        raise
+    created = json.loads(api.request("PUT", "/v1/acl/invitation", "creating the invitation", body=json.dumps(request_body).encode()).body)
     validity = f"valid until {_time(created['ExpirationTime'])}" if created["ExpirationTime"] else "valid until it is revoked"
     print_error(f"Invitation {created['ID']} for {kind_of(request_body)}s, {validity}")
     print_line(created["Invitation"])
@@ -116,12 +101,9 @@ def run_revoke(arguments: Sequence[str]) -> None:
     node = api.get(path_of("catalog", "node", options.node), "reading the node", dict)
     if "consul" in (node.get("Services") or {}):
         raise BadRequest(f"{options.node} is a server: remove it with rostra node remove", field="node")
-    removal = api.request("DELETE", path_of("acl", "node", options.node), "removing the node", accepted=(OK, NOT_FOUND, NOT_IMPLEMENTED))
-    if removal.status == OK:
-        for line in removal_advice(json.loads(removal.body)):
-            print_error(line)
-    else:  # the agent or the server has version 0.3
-        api.change("DELETE", path, "deleting the node's token")
+    removal = api.request("DELETE", path_of("acl", "node", options.node), "removing the node")
+    for line in removal_advice(json.loads(removal.body)):
+        print_error(line)
     print_line(f"Revoked the token of {options.node}")
 
 

@@ -6,12 +6,11 @@ from typing import Any, Final
 
 from rostra.cli.files import text_of
 from rostra.cli.flags import Namespace, Parser, add_http_flags
-from rostra.cli.http_api import NOT_FOUND, Api, Refused, path_of
+from rostra.cli.http_api import Api, path_of
 from rostra.cli.output import print_error, print_json, print_line, print_table
-from rostra.errors import BadRequest, Unsupported
+from rostra.errors import BadRequest
 lazy from rostra.common.admission.invitation import LINK_TEXT_PREFIX
 
-NOT_IMPLEMENTED: Final = 501
 FINGERPRINT_DISPLAY_LENGTH: Final = 16
 COLOURS: Final = {"up": "green", "reporting": "green", "silent": "yellow", "down": "red", "refused": "red"}
 
@@ -124,14 +123,7 @@ def _read_invitation(path: str) -> str:
 
 def _request(options: Namespace, method: str, path: str, doing: str, body: object = None) -> Any:
     data = None if body is None else json.dumps(body).encode()
-    try:
-        return json.loads(Api(options).request(method, path, doing, body=data).body)
-    except Refused as error:
-        if error.code == NOT_IMPLEMENTED or (error.code == NOT_FOUND and (method != "DELETE" or not error.reason)):
-            raise Unsupported(
-                f"{error}. This agent and all servers must support links: upgrade them, or check that all servers are running"
-            ) from None
-        raise
+    return json.loads(Api(options).request(method, path, doing, body=data).body)
 
 
 def _row(link: Mapping[str, Any]) -> Sequence[str]:

@@ -13,12 +13,10 @@ from rostra.cli.commands import rotate
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, OK, Api, path_of
 from rostra.cli.output import print_json, print_line, print_table
-from rostra.errors import BadRequest, NotFound, RostraError, Unsupported
+from rostra.errors import BadRequest, NotFound, RostraError
 lazy from rostra.agent.tls.authority import make_key
 
 FORBIDDEN = 403
-TOO_OLD_STATUSES = (405, 501)
-"""The HTTP statuses that indicate an older version: the agent lacks the route (405), or its server lacks the method (501)."""
 EXPORT_ADVICE = (
     "If that invitation is in cluster.json or invite, revoking it stops new nodes from joining with that file. "
     "Run rostra secrets export DIR after the revocation, and redistribute the files"
@@ -83,11 +81,7 @@ def run_grant(arguments: Sequence[str]) -> None:
         raise BadRequest("Specify either -policy or -no-policy", field="policy")
     body = json.dumps({"Policies": [{"Name": name} for name in options.policy]}).encode()
     path = path_of("acl", "node", options.arguments[0])
-    response = Api(options).request("PUT", path, "setting the policies of the node", body=body, accepted=(OK, *TOO_OLD_STATUSES))
-    if response.status != OK:
-        raise Unsupported(
-            "rostra node grant is not supported by this agent or by the servers; upgrade them, or check that all servers are running"
-        )
+    response = Api(options).request("PUT", path, "setting the policies of the node", body=body)
     node = json.loads(response.body)
     print_line(f"Policies of {node['Node']}: {_policy_names(node) or 'none'}")
 
@@ -118,7 +112,6 @@ def run_remove(arguments: Sequence[str]) -> None:
     query = {"revoke-invitation": ""} if options.revoke_invitation else {}
     response = api.request("DELETE", path_of("acl", "node", name), "removing the node", query, accepted=(OK, NOT_FOUND))
     if response.status != OK:
-        api.get("/v1/acl/nodes", "removing the node", list)  # an agent of version 0.3 knows neither path
         raise NotFound(f"Node {name} not found. If its removal was interrupted, finish with: rostra rotate gossip-key")
     removal = json.loads(response.body)
     print_line(f"Removed {name}" if removal["WasAdmitted"] else f"{name} is not admitted. Check rostra invite list for its invitation")
@@ -128,10 +121,10 @@ def run_remove(arguments: Sequence[str]) -> None:
         print_line("No invitation was revoked: this node has no valid invitation. rostra invite list shows the other invitations")
     if removal.get("Edge"):  # a replica or link has no gossip key
         return
-    if older := [each["Node"] for each in api.get("/v1/acl/nodes", "listing the nodes", list) if not each["RenewalTime"]]:
+    if unrenewed := [each["Node"] for each in api.get("/v1/acl/nodes", "listing the nodes", list) if not each["RenewalTime"]]:
         print_line(
             "The servers may still accept its certificate until all nodes have renewed theirs. "
-            f"No renewal is recorded for {len(older)} of them, such as {older[0]}: upgrade them, or wait for half of certificate_lifetime"
+            f"No renewal is recorded for {len(unrenewed)} of them, such as {unrenewed[0]}: start them, or remove them"
         )
     if options.keep_gossip_key:
         print_line("The removed node still has the gossip key. Rotate it with: rostra rotate gossip-key")
@@ -144,15 +137,15 @@ def run_remove(arguments: Sequence[str]) -> None:
 
 
 def kind_of(record: Mapping[str, Any]) -> str:
-    """Returns the kind of a node, or of the nodes that an invitation admits. An agent before version 0.6 reports a replica as a client."""
+    """Returns the kind of a node, or of the nodes that an invitation admits."""
     if record.get("Link"):
         return "link"
     return "server" if record["Server"] else "replica" if record.get("Edge") else "client"
 
 
 def _policy_names(record: Mapping[str, Any]) -> str:
-    """Returns the policy names of a node or an invitation. An agent before version 0.5 reports none."""
-    return ",".join(link["Name"] for link in record.get("Policies") or ())
+    """Returns the policy names of a node or an invitation."""
+    return ",".join(link["Name"] for link in record["Policies"])
 
 
 def print_with_policies(table: Sequence[Sequence[str]], records: Sequence[Mapping[str, Any]]) -> None:

@@ -5,7 +5,6 @@ import uuid
 
 import pytest
 
-from rostra.catalog.acl import servicer
 from rostra.catalog.admission import leases
 from rostra.catalog.admission.edges import check_terms
 from rostra.catalog.admission.member_sweep import NEW_LEADER_GRACE_S
@@ -13,10 +12,10 @@ from rostra.catalog.cluster.admitted import is_stranger
 from rostra.common.model.access import AdmitNode, Invitation, Link, Membership, NoteMember, Policy, SetAccess, Token
 from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, Registration
 from rostra.common.model.commands import encode_command
-from rostra.errors import BadRequest, PermissionDenied, Unsupported
+from rostra.errors import BadRequest, PermissionDenied
 from tests.support.virtual_time import in_virtual_time
 
-from ..acl.admitting import HOST, admit, invitations, invite, token_of
+from ..acl.admitting import HOST, admit, invite, token_of
 from ..acl.members import cluster
 from ..helpers import member
 
@@ -94,12 +93,3 @@ async def test_a_new_leader_gives_silent_replicas_time_to_report(monkeypatch):
         assert token_of(world, "dns") is not None
         await asyncio.sleep(125)
         assert token_of(world, "dns") is None
-
-
-@in_virtual_time
-async def test_a_server_that_ignores_the_kind_leaves_no_invitation_for_clients(monkeypatch):
-    monkeypatch.setattr(servicer, "Invitation", lambda *terms, **more: Invitation(*terms))
-    async with cluster() as world:
-        with pytest.raises(Unsupported, match="all servers"):
-            await invite(world, for_edges=True)
-        assert await invitations(world) == []

@@ -18,8 +18,8 @@ from rostra.gateway.http.response import HttpResponse
 
 
 class AdmittedNodeRecord(Struct, rename="pascal"):
-    """An admitted node. ``renewal_time`` and ``policies`` are null, and ``address`` and ``invitation_id`` are empty, if unknown. An inbound
-    link (another cluster that reads this one) has both ``edge`` and ``link``."""
+    """An admitted node. ``renewal_time`` is null, and ``address`` and ``invitation_id`` are empty, if unknown. An inbound link
+    (another cluster that reads this one) has both ``edge`` and ``link``."""
 
     node: str
     server: bool
@@ -27,7 +27,7 @@ class AdmittedNodeRecord(Struct, rename="pascal"):
     renewal_time: str | None
     invitation_id: str = field(name="InvitationID")
     state: str
-    policies: Sequence[LinkRecord] | None
+    policies: Sequence[LinkRecord]
     edge: bool
     link: bool
 
