@@ -106,7 +106,6 @@ FOLLOWED = {
         ("dev_directory.py", "must be owned by this user")
     ],
     "admission/test_data_directory.py::test_an_open_cluster_has_no_second_source_for_its_keyring": [("gossip/storage.py", "-encrypt")],
-    "admission/test_fencing.py::test_a_restore_works_beside_a_server_that_cannot_jump": [("backup/index_jump.py", "restore again")],
     "admission/test_lost_cluster.py::test_servers_and_clients_name_the_restore_which_ends_it": [
         ("model/troubles.py", "Keep this node's data directory unchanged"),
     ],

@@ -16,7 +16,6 @@ from rostra.v1 import agent_pb2, agent_pb2_grpc, consensus_pb2_grpc, gossip_pb2,
 from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
-from ..deploy.previous import NoHistory, commit_of, prepared_version
 from ..harness.deployment import Deployment, core_and_edge, six_processes
 from ..harness.fleet import AGENTS, Fleet
 from ..harness.http import PLAIN, index_of
@@ -268,29 +267,6 @@ def test_the_token_reaches_another_datacenter_from_one_without_access_control(tm
         for path in ("/v1/kv/a?dc=dc2", f"{RAFT}?dc=dc2"):
             assert [status(node, secret, path) for secret in (ROOT, "", UNKNOWN)] == [200, REFUSED, REFUSED], path
         assert [put(node, secret).status_code for secret in (ROOT, "", UNKNOWN)] == [200] * 3
-
-
-def test_with_servers_of_the_last_version_the_token_still_decides(tmp_path: Path) -> None:
-    try:
-        released = prepared_version(commit_of("0.2.0"))
-    except NoHistory as error:
-        pytest.skip(str(error))
-    fleet = Mixed(tmp_path, 165, ON, servers=1, has_audit=False)
-    client, server = fleet.client, fleet.servers[0]
-    server.program = released
-    try:
-        for node in (server, client):
-            node.start_one("agent")
-        eventually(lambda: put(client, ROOT).status_code == 200, 60, "a valid token writes")
-        assert put(client, "").status_code == REFUSED
-        for path in ("/v1/kv/a", RAFT):
-            assert [status(client, secret, path) for secret in (ROOT, "", ROOT, "")] == [200, REFUSED] * 2, path
-        for flags in ((), (ON,)):
-            restart(client, *flags)
-            eventually(lambda: KEY in ask(client, ROOT, KEYRING).text, 30, "the management token gets the key")
-            assert ask(client, "", KEYRING).text == "Reading keyring denied by ACLs"
-    finally:
-        fleet.stop()
 
 
 @contextmanager

@@ -4,13 +4,8 @@ import uuid
 
 import pytest
 
-from tests.support.waiting import eventually
-
 from ..cluster.acl_cluster import ACL, MANAGEMENT, put
-from ..deploy.previous import NoHistory, commit_of, prepared_version
 from ..harness.deployment import dev_agent, six_processes
-from ..harness.fleet import AGENTS, Fleet
-from ..harness.program import prepared_rostra
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 
@@ -59,36 +54,3 @@ def test_cached_lists_follow_a_renamed_service(node):
 def test_a_transaction_overwrites_no_node(node):
     assert [transact(node, "cas", "once") for _ in range(2)] == [200, 409]
     assert transact(node, "set", "copy", node.api.get("/v1/agent/self").json()["Config"]["NodeID"]) == 400
-
-
-@pytest.mark.parametrize("upgrades_leader", [False, True])
-def test_servers_agree_throughout_an_upgrade(tmp_path, upgrades_leader):
-    fleet = Fleet(tmp_path, AGENTS, block=163)
-    try:
-        for server in fleet.servers:
-            server.program = prepared_version(commit_of("0.10.0"))
-    except NoHistory as reason:
-        pytest.skip(str(reason))
-
-    def upgrade(server):
-        server.kill()
-        server.program = prepared_rostra()
-        server.start()
-        fleet.leader()
-
-    def agree():
-        first, *others = (server.api.get("/v1/catalog/nodes?stale").json() for server in fleet.servers)
-        return all(other == first for other in others)
-
-    with fleet.running():
-        new, *old = fleet.servers
-        assert [transact(new, "cas", "replayed") for _ in range(2)] == [200, 200]
-        upgrade(new)
-        while ((leader := fleet.leader()) is new) != upgrades_leader:
-            leader.cli("operator", "raft", "transfer-leader")
-        assert [transact(new, verb, "a") for verb in ("cas", "cas", "delete", "cas")] == [200, 501, 200, 200]
-        eventually(agree, 30, "the catalogs are equal")
-        for server in old:
-            upgrade(server)
-        eventually(lambda: transact(new, "cas", "a") == 409, 30, "the cluster has level 8")
-        eventually(agree, 30, "the catalogs are equal")

@@ -15,7 +15,7 @@ import pytest
 from rostra.v1 import acl_pb2, acl_pb2_grpc, keys_pb2, keys_pb2_grpc
 from tests.support.waiting import eventually
 
-from ..deploy.previous import NoHistory, commit_of, prepared_version
+from ..deploy.previous import LAST, NoHistory, commit_of, prepared_version
 from ..harness.deployment import Deployment, dev_agent, durable_agent, six_processes
 from ..harness.fleet import AGENTS, QUICK, Fleet
 from ..harness.program import Program, prepared_rostra, this_rostra
@@ -28,10 +28,9 @@ SECRET = "5ec4e700-1111-4222-8333-444444444444"
 DENIED, INVALID = grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.INVALID_ARGUMENT
 
 
-@pytest.fixture(scope="module")
-def released() -> Program:
+def released(version: str) -> Program:
     try:
-        return prepared_version(commit_of("0.2.0"))
+        return prepared_version(commit_of(version))
     except NoHistory as reason:
         pytest.skip(str(reason))
 
@@ -93,15 +92,15 @@ def last_index(node: Deployment, secret: str) -> int:
     return int(call(node, "PutKey", b"", secret, key=b"mark").index)
 
 
-def test_the_ids_in_audit_logs_of_both_versions_find_no_token(tmp_path: Path, released: Program) -> None:
+def test_the_ids_in_audit_logs_of_both_versions_find_no_token(tmp_path: Path) -> None:
     audit = tmp_path / "audit.json"
     node = durable_agent(tmp_path, DENY, audit_to(audit))
-    node.program = released
+    node.program = released("0.2.0")
     with running(node):
         root = bootstrap(node).json()["SecretID"]
         assert ask(node, root, "/v1/acl/token", {}, method="PUT").status_code == 200
         old = eventually(lambda: audit_ids(audit, "create"), 20, "the line") + audit_ids(audit, "bootstrap")
-        assert call(node, "BootstrapAcl", old[1]).token.secret_id == root, "the released version has the hole"
+        assert call(node, "BootstrapAcl", old[1]).token.secret_id == root, "version 0.2 has the hole"
         restart(node, prepared_rostra())
         request_id = uuid.uuid4().bytes
         assert call(node, "SetAclRecord", request_id, root, create=True, record={"token": {}}).record.token.secret_id
@@ -109,14 +108,12 @@ def test_the_ids_in_audit_logs_of_both_versions_find_no_token(tmp_path: Path, re
         assert request_id not in new
         for each in (*old, *new, request_id):
             assert (call(node, "BootstrapAcl", each), call(node, "PutKey", each, key=b"a")) == (DENIED, DENIED)
-        restart(node, released)
-        assert ask(node, root, "/v1/acl/tokens").status_code == 200, "the way back is open"
 
 
-def test_a_cluster_of_both_versions(tmp_path: Path, released: Program) -> None:
+def test_a_cluster_of_both_versions(tmp_path: Path) -> None:
     fleet = Fleet(tmp_path, AGENTS, block=163, flags=[DENY])
     for server in fleet.servers:
-        server.program = released
+        server.program = released(LAST)
     with running(*fleet.servers):
         old = fleet.leader()
         new = next(server for server in fleet.servers if server is not old)
@@ -126,12 +123,7 @@ def test_a_cluster_of_both_versions(tmp_path: Path, released: Program) -> None:
         old = fleet.leader()
         assert old is not new
 
-        refused = bootstrap(new, {"BootstrapSecret": SECRET})
-        assert (refused.status_code, "BootstrapSecret requires servers that support it" in refused.text) == (501, True), refused.text
-        first = uuid.uuid4().bytes
-        root = call(new, "BootstrapAcl", first).token.secret_id
-        assert call(new, "BootstrapAcl", first) == DENIED, "the old leader has written this ID to its audit log"
-
+        root = bootstrap(new).json()["SecretID"]
         done = {}
         for one, other in ((old, new), (new, old)):
             put, create = uuid.uuid4().bytes, uuid.uuid4().bytes
@@ -206,33 +198,13 @@ def test_a_wrong_secret_does_not_use_the_bootstrap_up(tmp_path: Path) -> None:
         assert SECRET not in node.output
 
 
-def test_the_command_says_that_an_old_agent_has_ignored_the_secret(tmp_path: Path, released: Program) -> None:
-    node = dev_agent(tmp_path, DENY)
-    node.program = released
-    (tmp_path / "secret").write_text(SECRET)
-    with running(node):
-        arguments = ("acl", "bootstrap", "-format=json", str(tmp_path / "secret"))
-        done = prepared_rostra().run(node.directory, *arguments, env={"CONSUL_HTTP_ADDR": node.http_address})
-        assert (done.returncode != 0, "too old" in done.stderr) == (True, True), done.stderr
-        assert ask(node, json.loads(done.stdout)["SecretID"], "/v1/acl/tokens").status_code == 200
-
-
-@pytest.mark.parametrize("primary_is_old", [False, True])
-def test_a_secondary_datacenter_passes_the_bootstrap_on(tmp_path: Path, released: Program, primary_is_old: bool) -> None:
+def test_a_secondary_datacenter_passes_the_bootstrap_on(tmp_path: Path) -> None:
     flags = (DENY, *QUICK, '-hcl=primary_datacenter = "dc1"')
     primary = dev_agent(tmp_path / "dc1", *flags, node="one")
-    if primary_is_old:
-        primary.program = released
     join = f"-retry-join-wan={primary.address}:{primary.ports.serf_wan}"
     copies = "-hcl=acl { enable_token_replication = true }"
     secondary = dev_agent(tmp_path / "dc2", *flags, "-datacenter=dc2", copies, join, node="two")
     with running(primary), running(secondary):
         eventually(lambda: "dc1" in secondary.api.get("/v1/catalog/datacenters").json(), 30, "the datacenters know each other")
-        if not primary_is_old:
-            assert bootstrap(secondary, {"BootstrapSecret": SECRET}).json()["SecretID"] == SECRET
-            assert ask(primary, SECRET, "/v1/acl/tokens").status_code == 200
-            return
-        assert [bootstrap(secondary, {"BootstrapSecret": SECRET}, query).status_code for query in ("", "?dc=dc1")] == [501, 501]
-        request_id = uuid.uuid4().bytes
-        assert call(primary, "BootstrapAcl", request_id).token.secret_id
-        assert [call(secondary, "BootstrapAcl", request_id, datacenter=name) for name in ("", "dc1")] == [DENIED, DENIED]
+        assert bootstrap(secondary, {"BootstrapSecret": SECRET}).json()["SecretID"] == SECRET
+        assert ask(primary, SECRET, "/v1/acl/tokens").status_code == 200

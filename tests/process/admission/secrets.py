@@ -7,6 +7,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from cryptography import x509
+
 from tests.process.harness.defaults import SOON_S
 from tests.process.harness.machines import Machine, Site
 from tests.support.waiting import eventually
@@ -31,6 +33,20 @@ def progress(machine: Machine) -> dict[str, Any]:
 def is_over(machine: Machine) -> bool:
     found = progress(machine)
     return all(found[each]["Step"] == found[each]["Steps"] and not found[each]["Waiting"] for each in ("GossipKey", "Authority"))
+
+
+def keys_of(machine: Machine, pool: str = "lan") -> list[str]:
+    return list(json.loads((machine.data / "gossip" / f"{pool}.keyring").read_text()))
+
+
+def trusted_by(machine: Machine) -> list[x509.Certificate]:
+    return x509.load_pem_x509_certificates((machine.data / "admission" / "authority.pem").read_bytes())
+
+
+def follows(machine: Machine, server: Machine) -> bool:
+    """Whether it has only the secrets of the server, and a certificate of its authority."""
+    (authority,) = trusted_by(server)
+    return (keys_of(machine), trusted_by(machine), machine.certificate.issuer) == (keys_of(server), [authority], authority.subject)
 
 
 def secrets_in(directory: Path) -> dict[str, tuple[bytes, ...]]:

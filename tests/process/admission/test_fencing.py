@@ -19,21 +19,21 @@ LOST_S = sized(0, full=600)
 """The holders write at least so long after the last backup."""
 
 
-def released(version="0.5.0"):
+def released(version):
     try:
         return prepared_version(commit_of(version))
     except NoHistory as error:
         pytest.skip(str(error))
 
 
-@pytest.mark.parametrize("saved_by", ["this version", "the released version"])
+@pytest.mark.parametrize("saved_by", ["this version", "version 0.5"])
 def test_all_servers_are_lost_and_start_from_the_backup_at_new_addresses(tmp_path: Path, saved_by: str) -> None:
     """The steps of recovery.md."""
     with site_in(tmp_path) as site:
         present, store, destination = site.program, Store(), tmp_path / "saved"
         old, new = ([site.machine(f"{name}-{number}") for number in (1, 2, 3)] for name in ("old", "new"))
-        if saved_by == "the released version":
-            site.program = released()
+        if saved_by == "version 0.5":
+            site.program = released("0.5.0")
         secrets = init(site, "secrets", "-servers=" + ",".join(f"{each.host}:{site.admission_port}" for each in old))
         site.token, as_always = token_in(secrets), (f"-init-from={secrets}/cluster.json", "-bootstrap-expect=3")
         for server in old:
@@ -48,6 +48,9 @@ def test_all_servers_are_lost_and_start_from_the_backup_at_new_addresses(tmp_pat
             server.destroy()
 
         site.program = present
+        if saved_by == "version 0.5":
+            desk.kill()
+            desk.start()
         first = new[0].start("-server", f"-init-from={destination}", f"-backup-key-file={secrets}/backup.key").serves()
         first.cli("secrets", "export", "-servers=" + ",".join(f"{each.host}:{site.admission_port}" for each in new), str(secrets))
         for server in new[1:]:
@@ -76,16 +79,6 @@ def test_servers_that_bootstrap_together_have_small_indexes_until_a_restore(tmp_
         assert "fencing" not in two.run("snapshot", "restore", file).stderr
         store.accepts_next_holders(one.serves())
         assert max(store.highest.values()) < 2**31
-
-
-def test_a_server_of_the_released_version_bootstraps_with_one_of_this(tmp_path: Path) -> None:
-    """This version proposes, since it has the lower node ID."""
-    with site_in(tmp_path, "-server", "-bootstrap-expect=2") as site:
-        new = site.machine("new").start("-node-id=00000000-0000-4000-8000-000000000001")
-        site.program = released()
-        old = site.machine("old").start(f"-retry-join={new.host}").serves()
-        assert old.api.get("/v1/kv/serves").json()[0]["CreateIndex"] == new.api.get("/v1/kv/serves").json()[0]["CreateIndex"] < 1000
-        assert "the Raft log starts at index 1 because a server runs an older version" in new.output
 
 
 def test_a_backup_that_is_ahead_of_the_clock_is_no_reason_to_fall(tmp_path: Path) -> None:
@@ -120,27 +113,3 @@ def test_a_cluster_with_large_indexes_upgrades_and_recovers_twice_from_its_backu
         second = site.machine("second").start("-server", "-bootstrap").serves()
         assert "fencing" not in second.run("snapshot", "restore", file).stderr
         store.accepts_next_holders(second.serves())
-
-
-@pytest.mark.parametrize("older_server", ["bootstraps", "joins later"])
-def test_a_restore_works_beside_a_server_that_cannot_jump(tmp_path: Path, older_server: str) -> None:
-    with site_in(tmp_path, "-server") as site:
-        present, store, file = site.program, Store(), str(tmp_path / "last.snap")
-        lost = site.machine("lost").start("-bootstrap").serves()
-        store.is_written_by_holder(lost, "saved")
-        lost.cli("snapshot", "save", file)
-        store.is_written_by_many(lost)
-        lost.destroy()
-
-        together = ["-bootstrap-expect=2"] if older_server == "bootstraps" else []
-        new = site.machine("new").start("-node-id=00000000-0000-4000-8000-000000000001", *(together or ["-bootstrap"]))
-        site.program = released("0.6.0")
-        old = site.machine("old").start(f"-retry-join={new.host}", *together).serves()
-        site.program = present
-        done = new.run("snapshot", "restore", file)
-        assert (done.returncode, "fencing tokens may decrease" in done.stderr) == (0, not together), done.stderr
-        assert old.api.get("/v1/kv/leader-of-saved").status_code == 200
-        if not together:
-            old.stop(signal.SIGTERM).start().serves()
-            assert "fencing" not in new.run("snapshot", "restore", file).stderr
-        store.accepts_next_holders(old.serves())

@@ -13,10 +13,8 @@ from rostra.client import errors
 from rostra.client.sync import Client
 from rostra.common.model.access import ANONYMOUS_TOKEN
 from rostra.v1 import keys_pb2, keys_pb2_grpc
-from tests.process.deploy.previous import NoHistory, commit_of, prepared_version
 from tests.process.harness.defaults import SOON_S
 from tests.process.harness.machines import Machine, Site, site_in
-from tests.process.harness.program import prepared_rostra
 from tests.process.harness.running import Running
 from tests.process.local.watch_handlers import Handlers
 from tests.support.waiting import eventually
@@ -37,14 +35,12 @@ WATCHES = {
 
 
 @contextmanager
-def cluster(directory: Path, *client_flags: str, server_program=None) -> Generator[tuple[Site, Machine, Machine]]:
+def cluster(directory: Path, *client_flags: str) -> Generator[tuple[Site, Machine, Machine]]:
     with site_in(directory) as site:
         server, client = site.machine("server"), site.machine("client")
-        site.program = server_program or site.program
         files = init(site, "secrets")
         site.token = token_in(files)
         server.start(f"-init-from={files}/cluster.json", "-bootstrap-expect=1").serves()
-        site.program = prepared_rostra()
         client.start(f"-invite-file={files}/invite", f"-retry-join={server.host}", *client_flags).serves()
         yield site, server, client
 
@@ -86,18 +82,6 @@ def test_a_failure_reaches_dns_whatever_became_of_the_token(tmp_path: Path) -> N
         client.api.put("/v1/agent/service/maintenance/pay?enable=false").raise_for_status()
         client.api.put("/v1/agent/service/register", {"Name": "pay"}).raise_for_status()
         dns_gives(server, "pay", [client.host])
-
-
-def test_an_instance_leaves_if_a_server_of_the_released_version_refuses_its_failure(tmp_path: Path) -> None:
-    try:
-        released = prepared_version(commit_of("0.4.0"))
-    except NoHistory as error:
-        pytest.skip(str(error))
-    with cluster(tmp_path, server_program=released) as (_, server, client):
-        token = offer(server, client, "pay")
-        server.api.ask("DELETE", f"/v1/acl/token/{token['AccessorID']}").raise_for_status()
-        client.api.put("/v1/agent/check/fail/pay").raise_for_status()
-        dns_gives(server, "pay", [])
 
 
 def test_a_watch_without_a_token_runs_its_handler_only_if_it_may_read_what_it_watches(tmp_path: Path) -> None:

@@ -15,21 +15,7 @@ from tests.process.harness.machines import Machine, site_in
 from tests.support.waiting import eventually
 
 from .load import PATIENT, load_on
-from .secrets import SECRETS, is_over, progress
-
-
-def keys_of(machine: Machine, pool: str = "lan") -> list[str]:
-    return list(json.loads((machine.data / "gossip" / f"{pool}.keyring").read_text()))
-
-
-def trusted_by(machine: Machine) -> list[x509.Certificate]:
-    return x509.load_pem_x509_certificates((machine.data / "admission" / "authority.pem").read_bytes())
-
-
-def follows(machine: Machine, server: Machine) -> bool:
-    """Whether it has only the secrets of the server, and a certificate of its authority."""
-    (authority,) = trusted_by(server)
-    return (keys_of(machine), trusted_by(machine), machine.certificate.issuer) == (keys_of(server), [authority], authority.subject)
+from .secrets import SECRETS, follows, is_over, keys_of, progress, trusted_by
 
 
 def living(machine: Machine) -> set[str]:

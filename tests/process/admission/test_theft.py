@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.process.deploy.previous import NoHistory, commit_of, prepared_version
+from tests.process.deploy.previous import LAST, NoHistory, commit_of, prepared_version
 from tests.process.harness.defaults import SOON_S
 from tests.process.harness.lan import reason_against
 from tests.process.harness.machines import Machine, Site, site_on_lan
@@ -39,7 +39,7 @@ def site(tmp_path: Path) -> Iterator[Site]:
 def first_program(request: pytest.FixtureRequest) -> Program:
     """The version that makes the cluster."""
     try:
-        return prepared_rostra() if request.param == "new" else prepared_version(commit_of("0.4.0"))
+        return prepared_rostra() if request.param == "new" else prepared_version(commit_of(LAST))
     except NoHistory as error:
         pytest.skip(str(error))
 

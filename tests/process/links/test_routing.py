@@ -12,7 +12,7 @@ import pytest
 from rostra.v1 import catalog_pb2, queries_pb2
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 from rostra.v1.queries_pb2_grpc import QueryServiceStub
-from tests.process.deploy.previous import NoHistory, commit_of, prepared_version
+from tests.process.deploy.previous import LAST, NoHistory, commit_of, prepared_version
 from tests.process.harness.defaults import SOON_S
 from tests.process.harness.http import index_of
 from tests.process.harness.machines import Machine
@@ -225,7 +225,7 @@ def test_a_removal_during_a_partition_ends_the_name_its_views_and_its_metrics(pa
 @pytest.mark.usefixtures("client")
 def test_a_client_of_the_last_release_uses_the_link_as_a_datacenter(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
     try:
-        monkeypatch.setattr(pair.reader.site, "program", prepared_version(commit_of("0.6.0")))
+        monkeypatch.setattr(pair.reader.site, "program", prepared_version(commit_of(LAST)))
     except NoHistory as error:
         pytest.skip(str(error))
     old = pair.reader.client("old")
