@@ -23,7 +23,6 @@ TABLES = {
     "catalog.store.deletions": ("MAX_DELETIONS",),
     "catalog.store.forgotten": ("MAX_PREFIXES", "MAX_RAISED"),
     "catalog.store.topic_indexes": ("MAX_REMOVED_TOPICS",),
-    "catalog.streams.older_watchers": ("MAX_AGENTS",),
     "gateway.api.operator.node_coordinates": ("MAX_SCOPES",),
     "gateway.reads.large_lists": ("MAX_TOPICS",),
     "gateway.reads.resultsets": ("MAX_RESULT_SETS", "MAX_LENGTHS"),

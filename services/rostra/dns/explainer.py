@@ -100,7 +100,7 @@ class Explainer:
             view = View(topic)
         async with self._lock:
             # Converts the instances to DNS records in short slices, and caches them in the view.
-            await render((view,), zone.instance)
+            await render(view, zone.instance)
             # Called only to fill the view's cache before the pause below.
             count_resolvable(view, zone, visible)
             await asyncio.sleep(0)  # for thousands of instances, both this and the first explanation take some milliseconds

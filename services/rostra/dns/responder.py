@@ -20,7 +20,6 @@ import logging
 import time
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from itertools import chain
 from typing import Final
 
 from msgspec import Struct
@@ -120,7 +119,6 @@ class Responder:
         """Applies new settings, from the next message on."""
         self.core = core
         self.remote_routes.clear()
-        core.finds_addresses = lambda: self._reader.supports_address_topics
         self._unusable = core.unusable
         self.set_distances(self._distance)
         self.settings = core.settings
@@ -179,11 +177,11 @@ class Responder:
     def _start_one_shot_read(self, deferred: _DeferredQuery, missing: MissingView) -> bool:
         """Reads the records from a server without a task, if the response needs only those of one name. Returns whether the read was
         started."""
-        is_simple = len(missing.topics) == 1 and missing.render is None and self.freshness.can_serve_immediately
+        is_simple = missing.render is None and self.freshness.can_serve_immediately
         return (
             is_simple
             and not self._awaits_barrier(missing)
-            and self._reader.read_once(missing.topics[0], partial(self._on_read_done, deferred, missing))
+            and self._reader.read_once(missing.topic, partial(self._on_read_done, deferred, missing))
         )
 
     def _on_read_done(self, deferred: _DeferredQuery, missing: MissingView, result: Reading | RostraError | None) -> None:
@@ -199,7 +197,7 @@ class Responder:
         elif not self.freshness.is_within_max_stale(result.contact):
             outcome = self._fail(message, transport, _reason(NotReady(_TOO_OLD)), client)
         else:
-            fetched[missing.topics[0]] = result.views[0]
+            fetched[missing.topic] = result.views[0]
             outcome = self._respond(message, transport, self._view_getter(fetched), client, after=missing)
         if not (outcome is None or isinstance(outcome, bytes)):
             self._start_task(replace(deferred, needed=outcome), fetched)
@@ -311,29 +309,30 @@ class Responder:
         raise NotReady(_TOO_FAST)
 
     async def _fetch(self, missing: MissingView) -> Mapping[Topic, View]:
-        views = await self._peek_after_barrier(missing) or await self._read_within_share(missing.topics)
+        view = await self._peek_after_barrier(missing)
+        if view is None:
+            (view,) = await self._read_within_share((missing.topic,))
         if missing.render is not None:
-            await render(views, missing.render)
-        return dict(zip(missing.topics, views, strict=True))
+            await render(view, missing.render)
+        return {missing.topic: view}
 
     def _awaits_barrier(self, missing: MissingView) -> bool:
-        """Whether this process has all the views, and the query waits only because ``first_lookups`` requires a read barrier."""
+        """Whether this process has the view, and the query waits only because ``first_lookups`` requires a read barrier."""
         if self.first_lookups is None or missing.render is not None or not self.freshness.can_serve_immediately:
             return False
-        return all(self._peek(topic) is not None for topic in missing.topics)
+        return self._peek(missing.topic) is not None
 
-    async def _peek_after_barrier(self, missing: MissingView) -> Sequence[View]:
-        """Waits for a read barrier and returns the views, if all of them are preloaded. Otherwise returns an empty sequence."""
+    async def _peek_after_barrier(self, missing: MissingView) -> View | None:
+        """Waits for a read barrier and returns the view, if it is preloaded. Otherwise returns None."""
         if self.first_lookups is None or not self._awaits_barrier(missing):
-            return ()
+            return None
         await self.first_lookups.wait()
         self.freshness.update()
-        views = [view for topic in missing.topics if (view := self._peek(topic)) is not None]
-        if len(views) < len(missing.topics) or not self.freshness.can_serve_immediately:
-            return ()
-        for topic in missing.topics:
-            self.first_lookups.count(topic, self.freshness.now)
-        return views
+        view = self._peek(missing.topic)
+        if view is None or not self.freshness.can_serve_immediately:
+            return None
+        self.first_lookups.count(missing.topic, self.freshness.now)
+        return view
 
     async def _read_within_share(self, topics: Sequence[Topic]) -> Sequence[View]:
         """Reads the views. A read for another datacenter raises ``Busy`` if that datacenter already holds its share of the slots."""
@@ -416,11 +415,9 @@ class Responder:
         self._unusable.clear()
 
     def _read_failed(self, missing: MissingView, error: RostraError, message: bytes, transport: Transport, client: str) -> Outcome:
-        """Returns the outcome after a failed read: SERVFAIL, except that a reverse lookup may be retried, or passed to a recursor."""
-        if missing.topics[0].kind is not TopicKind.ADDRESS or missing.parsed is None:
+        """Returns the outcome after a failed read: SERVFAIL, except that a reverse lookup may be passed to a recursor."""
+        if missing.topic.kind is not TopicKind.ADDRESS or missing.parsed is None:
             return self._fail(message, transport, _reason(error), client)
-        if not self._reader.supports_address_topics:  # the hub has moved to an older server meanwhile
-            return self._respond(message, transport, self._view_getter({}), client)
         return self.core.fail_reverse(missing.parsed[0], transport, _reason(error), recursion=self._recursion.serves(client))
 
     def _fail(self, message: bytes, transport: Transport, reason: ExtendedError, client: str) -> bytes | None:
@@ -495,9 +492,9 @@ def _record_outcome(outcome: Outcome, transport: Transport, client: str) -> None
         metrics.NO_QUESTION.inc()
 
 
-async def render(views: Sequence[View], render: Callable[[Entry], object]) -> None:
-    """Renders the entries of these views that are not rendered yet, in slices of a millisecond."""
-    async for _ in in_slices(chain.from_iterable(view.frozen().rendered(render) for view in views)):
+async def render(view: View, render: Callable[[Entry], object]) -> None:
+    """Renders the entries of the view that are not rendered yet, in slices of a millisecond."""
+    async for _ in in_slices(view.frozen().rendered(render)):
         pass
 
 

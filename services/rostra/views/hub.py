@@ -202,7 +202,7 @@ class Hub:
             self._one_shot_reads.stop()
             self._waiting_readers.fail_all(NotReady("the catalog client has stopped"))
 
-    def follow_datacenters(self, callback: Callable[[Sequence[Datacenter] | None], None]) -> None:
+    def follow_datacenters(self, callback: Callable[[Sequence[Datacenter]], None]) -> None:
         """Calls ``callback`` with the datacenters that the server knows, at each of its heartbeats. The list is the same object until it
         changes."""
         self._watch_driver.on_datacenters = callback
@@ -244,11 +244,6 @@ class Hub:
         return self.home is not None and self.home.is_on_fallback
 
     @property
-    def has_old_server(self) -> bool:
-        """Whether the last catalog runs a version before 0.6."""
-        return self.ready and not self._subscriptions.fresh_responses
-
-    @property
     def contact(self) -> Contact:
         """The server's last heartbeat, which says how fresh its state is."""
         return self._watch_driver.contact
@@ -258,15 +253,6 @@ class Hub:
         """A number that changes whenever a view or the permissions of a token change."""
         in_process_index = self._in_process_topics.applied_index if self._in_process_topics is not None else 0
         return self._subscriptions.changes + self.callers.changes + in_process_index
-
-    @property
-    def supports_address_topics(self) -> bool:
-        return self._subscriptions.supports_address_topics
-
-    @property
-    def marks_merged_deltas(self) -> bool:
-        """Whether the server says when a delta combines several changes, and so omits overwritten values."""
-        return self._subscriptions.marks_merged_deltas
 
     @property
     def cluster_id(self) -> str:
@@ -426,7 +412,7 @@ class Hub:
     @property
     def _needs_no_barrier(self) -> bool:
         """Whether a one-shot read can carry its consistency. With an in-process catalog, a barrier and a direct call cost less."""
-        return self._watch_driver.supports_fresh_one_shot_reads and not self._reads_in_process
+        return self._watch_driver.can_read_fresh_without_barrier and not self._reads_in_process
 
     @property
     def _reads_in_process(self) -> bool:

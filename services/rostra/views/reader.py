@@ -52,11 +52,6 @@ class Reader(Protocol):
         valid."""
         ...
 
-    @property
-    def supports_address_topics(self) -> bool:
-        """Whether the server has a topic for each address. Servers up to version 0.6 have none."""
-        ...
-
     def mark_used(self) -> None:
         """Records a request that was served from a cache, so that the hub does not become idle. The other methods do so themselves; reading
         a property does not."""

@@ -12,7 +12,7 @@ import pytest
 
 from tests.support.waiting import eventually
 
-from ..deploy.previous import NoHistory, commit_of, prepared_version
+from ..deploy.previous import LAST, NoHistory, commit_of, prepared_version
 from ..harness.etcd import Etcd, Member
 from ..harness.fleet import AGENTS, ROLES_APART, Fleet
 from ..harness.lan import NOBODY, Lan, reason_against
@@ -37,7 +37,7 @@ def joined(directory, *, form=AGENTS, on_etcd=False, older=()):
     if reason := reason_against():
         pytest.skip(reason)
     try:
-        released = prepared_version(commit_of("0.4.0")) if older else None
+        released = prepared_version(commit_of(LAST)) if older else None
     except NoHistory as error:
         pytest.skip(str(error))
     with Lan([*EAST, *WEST]).running() as lan, contextlib.ExitStack() as stack:

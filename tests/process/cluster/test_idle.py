@@ -12,7 +12,7 @@ import pytest
 from tests.process.harness.fleet import AGENTS, Fleet
 from tests.support.waiting import eventually
 
-from ..deploy.previous import ROOT, NoHistory, commit_of, program_of
+from ..deploy.previous import ROOT
 from ..tls.pki import Pki
 from .recorder import ACTIVE, IDLE, Recorder, recording
 
@@ -106,18 +106,3 @@ async def test_real_and_simulated_agents_send_the_same_and_then_nothing_unless_t
     kinds = {node: {kind for each in recorder.of(node) for kind in each.sent} for node in ("whole", simulated)}
     assert kinds["whole"] >= {"Watch tokens", "Write batch", IDLE}
     assert kinds["whole"] - BY_CHANCE == kinds[simulated] - BY_CHANCE
-
-
-def test_an_agent_finds_other_datacenters_through_a_server_of_version_0_3(tmp_path: Path) -> None:
-    one = Fleet(tmp_path, AGENTS, block=BLOCK + 2, servers=1)
-    two = Fleet(tmp_path, AGENTS, block=BLOCK + 3, servers=1, datacenter="dc2")
-    client, far = one.add_client("c1"), two.servers[0]
-    with two.running():
-        try:
-            one.servers[0].program = program_of(commit_of("0.3.0"), tmp_path / "old")
-        except NoHistory as reason:
-            pytest.skip(str(reason))
-        with one.running():
-            assert client.dns.code("consul.service.dc2.consul") == "NXDOMAIN"
-            far.cli("join", "-wan", f"{one.servers[0].address}:{one.ports.serf_wan}")
-            eventually(lambda: client.dns.addresses("consul.service.dc2.consul") == [far.address], SOON_S, "the client has heard of dc2")

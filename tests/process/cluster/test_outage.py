@@ -4,22 +4,14 @@ import pytest
 
 from tests.process.harness.fleet import AGENTS, Fleet
 
-from ..deploy import previous
-
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 
 BLOCK = 133
 
 
-@pytest.mark.parametrize("is_released", [False, True], ids=["this server", "released server"])
-def test_an_outage_brings_back_no_former_primary(tmp_path, is_released):
+def test_an_outage_brings_back_no_former_primary(tmp_path):
     fleet = Fleet(tmp_path, AGENTS, block=BLOCK, servers=1)
     server, client = fleet.servers[0], fleet.add_client("c1")
-    if is_released:
-        try:
-            server.program = previous.prepared_version(previous.commit_of("0.5.0"))
-        except previous.NoHistory as reason:
-            pytest.skip(str(reason))
 
     def nodes(query):
         return [each["Node"]["Node"] for each in client.api.get(f"/v1/health/service/{query}").json()]
@@ -37,6 +29,5 @@ def test_an_outage_brings_back_no_former_primary(tmp_path, is_released):
         assert nodes("cached?cached") == ["b"]
         assert nodes("web?stale") == ["a"]
         assert client.dns.addresses("web.service.consul") == ["10.0.0.1"]
-        if not is_released:  # that one reports no changes, and its last answers count
-            assert client.dns.code("primary.db.service.consul") == "SERVFAIL"
-            assert client.api.get("/v1/health/service/db?stale").is_server_error
+        assert client.dns.code("primary.db.service.consul") == "SERVFAIL"
+        assert client.api.get("/v1/health/service/db?stale").is_server_error

@@ -12,7 +12,6 @@ import pytest
 
 from tests.support.waiting import eventually
 
-from ..deploy import previous
 from ..harness import etcd
 from ..harness.fleet import AGENTS, ROLES_APART, Fleet, Node
 from ..harness.http import index_of
@@ -77,13 +76,12 @@ class Scene:
 
 
 @contextmanager
-def scene_in(directory: Path, form: str, *flags: str, prepare: Callable[[Node], None] = lambda client: None) -> Generator[Scene]:
+def scene_in(directory: Path, form: str, *flags: str) -> Generator[Scene]:
     fleet = Fleet(directory, form, block=BLOCK, servers=1, flags=[ACL], token=ROOT)
     server = fleet.servers[0]
     server.commands = {name: [*command, *flags] for name, command in server.commands.items()}
     fleet.form = AGENTS
     client = fleet.add_client("c1")
-    prepare(client)
     with fleet.running():
         try:
             yield Scene(fleet, client)
@@ -172,18 +170,3 @@ def test_a_catalog_that_outlives_its_consensus_starts_over_and_so_do_all_that_re
         server.bring_back("consensus")
         eventually(lambda: server.api.get(WEB).is_success, SOON_S)
         assert [server.running[role].output.count(WARNING) for role in ("catalog", "gateway", "dns")] == [1, 1, 1]
-
-
-def test_a_client_agent_of_the_released_version_is_made_to_drop_its_views(tmp_path: Path) -> None:
-    try:
-        program = previous.prepared_version(previous.commit_of("0.2.0"))
-    except previous.NoHistory as reason:
-        pytest.skip(str(reason))
-    with scene_in(tmp_path, AGENTS, prepare=lambda client: setattr(client, "program", program)) as scene:
-        put_back = copy_log(scene.server, tmp_path)
-        scene.show_what_will_be_lost()
-        scene.client.hang()
-        put_back("agent")
-        scene.go_on(40)
-        scene.client.go_on()
-        scene.assert_client_has_the_new_log()

@@ -9,7 +9,7 @@ from tests.process.harness.fleet import AGENTS, Fleet
 from tests.support.waiting import eventually
 
 from ..long_lists import LIMIT_S
-from .previous import NoHistory, commit_of, prepared_version
+from .previous import LAST, NoHistory, commit_of, prepared_version
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 
@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 def nodes(tmp_path_factory):
     """The datacenter ``new`` has a server of this version and a released client agent, and ``old`` the reverse."""
     try:
-        released = prepared_version(commit_of("0.6.0"))
+        released = prepared_version(commit_of(LAST))
     except NoHistory as error:
         pytest.skip(str(error))
     directory = tmp_path_factory.mktemp("watches")

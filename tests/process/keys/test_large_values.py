@@ -1,4 +1,4 @@
-"""Values of 8 MiB on every path, and what happens to them while a process has the released version."""
+"""Values of 8 MiB on every path."""
 
 import random
 from base64 import b64decode, b64encode
@@ -14,7 +14,6 @@ from rostra.client import Client
 from rostra.v1 import keys_pb2, keys_pb2_grpc
 from tests.support.waiting import eventually
 
-from ..deploy.previous import NoHistory, commit_of, prepared_version
 from ..harness.deployment import Deployment
 from ..harness.fleet import AGENTS, ROLES_APART, Fleet
 from ..harness.http import index_of
@@ -28,7 +27,7 @@ PATIENT = '-hcl=performance { raft_multiplier = 5 rpc_hold_timeout = "30s" }'
 """Elections with the default timing: no large value may cause one."""
 FULL = random.Random(1).randbytes(LARGEST)
 A, B = FULL[:4_300_000], FULL[-4_300_000:]
-"""Above every limit of the released version, and half as costly."""
+"""Above gRPC's default limit of 4 MiB, and half as costly."""
 
 
 def put(node: Deployment, key: str, value: bytes | Iterator[bytes]) -> httpx.Response:
@@ -130,33 +129,3 @@ def test_a_large_value_reaches_another_datacenter_with_a_process_for_each_role(f
         eventually(lambda: put(here, "far?dc=dc2", b"").is_success, 60, "the server for writes knows it too")
         assert put(here, "far?dc=dc2", A).text == "true"
         assert has(there, "far", A, "&index=1")
-
-
-def test_the_released_version_is_never_sent_what_it_cannot_take(tmp_path: Path) -> None:
-    try:
-        released = prepared_version(commit_of("0.2.0"))
-    except NoHistory as reason:
-        pytest.skip(str(reason))
-    fleet = Fleet(tmp_path, AGENTS, block=173, servers=1)
-    (old,), old_client, client = fleet.servers, fleet.add_client("old"), fleet.add_client("client", RAISED)
-    old.program, old_client.program = released, released
-    with fleet.running():
-        for response in (put(client, "a", A), put(client, "a", A[:600_000]), transact(client, set_key("a", A[:2_000_000]))):
-            assert (response.status_code, "version 0." in response.text) == (501, True), response.text
-        new = fleet.add_server("new", RAISED)
-        fleet.start()
-        assert fleet.leader() is old
-        for value, reason in ((A, "requires command level 3"), (A[:600_000], "level 3")):
-            response = put(new, "a", value)
-            assert (response.status_code, reason in response.text) == (501, True), response.text
-        assert put(new, "small", A[:500_000]).text == "true"
-
-        old.kill()
-        old.program = new.program
-        old.commands["agent"].append(RAISED)
-        fleet.start()
-        eventually(lambda: put(client, "a", A).text == "true", 60, "all servers are new")
-        refused = old_client.api.get("/v1/kv/a")
-        assert (refused.status_code, "larger than max" in refused.text) == (429, True), refused.text
-        assert has(old_client, "a", A, "&index=1")
-        assert has(old_client, "small", A[:500_000])

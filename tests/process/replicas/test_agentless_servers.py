@@ -1,4 +1,4 @@
-"""Virtual nodes with a failing leader, older servers, etcd, and access control."""
+"""Virtual nodes with a failing leader, etcd, and access control."""
 
 import grpc
 import pytest
@@ -6,13 +6,11 @@ import pytest
 from rostra.v1.common_pb2 import GATEWAY_PRESENCE_CONNECTED
 from rostra.v1.console_pb2 import CountUnrunChecksRequest, ListInstancesRequest
 from rostra.v1.console_pb2_grpc import ConsoleServiceStub
-from tests.process.admission.replicas import serves, start_replica
-from tests.process.deploy.previous import NoHistory, commit_of, prepared_version
 from tests.process.etcd.cluster import on_etcd
 from tests.process.harness import etcd
 from tests.process.harness.defaults import SOON_S
 from tests.process.harness.deployment import Deployment, dev_agent
-from tests.process.harness.machines import servers_in, site_in, started
+from tests.process.harness.machines import servers_in, started
 from tests.process.harness.replicas import Replica
 from tests.support.ports import Ports
 from tests.support.waiting import eventually
@@ -51,20 +49,6 @@ def test_a_follower_forwards_and_a_session_outlives_the_leader(owned, tmp_path):
         assert api.put(f"/v1/session/renew/{session}").json()[0]["Node"] == "agentless"
 
 
-def test_with_servers_of_0_6_sessions_work_and_services_get_501(owned, tmp_path):
-    server = owned(dev_agent(tmp_path / "server"))
-    try:
-        server.program = prepared_version(commit_of("0.6.0"))
-    except NoHistory as reason:
-        pytest.skip(str(reason))
-    server.start()
-    replica = owned(Replica(tmp_path / "replica", [server]))
-    replica.start()
-    for response in (replica.api.put(REGISTER, web()), replica.api.put(HEARTBEAT), replica.api.get("/v1/agent/services")):
-        assert (response.status_code, "not all servers support services and checks" in response.text) == (501, True), response.text
-    assert node_of_new_session(replica) == "solo"
-
-
 @pytest.mark.interop
 def test_a_check_expires_on_etcd(owned, tmp_path):
     with etcd.started(etcd.Etcd(tmp_path)) as cluster, started(on_etcd(tmp_path, cluster, count=1)) as servers:
@@ -97,30 +81,6 @@ def test_an_older_token_keeps_its_sessions_and_writes_are_audited(owned, tmp_pat
     denied, registered, _ = lines()
     assert "Permission denied" in denied
     assert "service:web" in registered
-
-
-def test_registrations_wait_for_the_last_server_of_0_6_but_locks_do_not(tmp_path):
-    try:
-        older = prepared_version(commit_of("0.6.0"))
-    except NoHistory as reason:
-        pytest.skip(str(reason))
-    with site_in(tmp_path) as site:
-        new = site.first("new")
-        current, site.program = site.program, older
-        old = site.machine("old").start(f"-invite={new.invite(Server=True)}").serves()
-        site.program = current
-        eventually(lambda: new.voters() == {"old", "new"}, SOON_S)
-        replica = start_replica(site, "replica", new, f"-invite={new.invite(Edge=True)}")
-        serves(replica, new)
-        eventually(lambda: replica.api.put(REGISTER, web()).status_code == 501, SOON_S, "the registration is refused")
-        assert new.api.get("/v1/catalog/service/web").json() == []
-        session = replica.api.put("/v1/session/create", {"TTL": "1h", "Checks": []}).json()["ID"]
-        assert replica.api.put(f"/v1/kv/lock?acquire={session}").json() is True
-        assert old.api.get("/v1/kv/lock").json()[0]["Session"] == session
-        old.kill()
-        old.start()
-        eventually(lambda: replica.api.put(REGISTER, web()).status_code == 200, SOON_S, "the registration is accepted")
-        assert replica.api.get("/v1/kv/lock").json()[0]["Session"] == session
 
 
 @pytest.mark.parametrize("has_instance", [False, True], ids=["for status", "for a runner"])

@@ -6,7 +6,6 @@ import grpc
 import pytest
 
 from rostra.v1 import agent_pb2, agent_pb2_grpc, gossip_pb2, gossip_pb2_grpc
-from tests.process.deploy.previous import NoHistory, commit_of, prepared_version
 from tests.process.etcd.cluster import on_etcd
 from tests.process.harness import etcd
 from tests.process.harness.deployment import dev_agent, six_processes
@@ -70,20 +69,6 @@ def test_the_gossip_of_its_server_may_be_another_process_and_may_be_down(owned, 
     replica.only.send(signal.SIGINT)
     assert replica.only.wait() == 0
     assert "draining" not in replica.only.output
-
-
-def test_it_is_not_ready_with_servers_of_0_5_and_says_so(owned, tmp_path):
-    server = owned(dev_agent(tmp_path / "server"))
-    try:
-        server.program = prepared_version(commit_of("0.5.0"))
-    except NoHistory as reason:
-        pytest.skip(str(reason))
-    server.start()
-    replica = owned(Replica(tmp_path / "replica", [server], roles="dns"))
-    replica.start_one("replica").wait_for_line(
-        f"not ready.*listing members is not supported at .*{server.ports.server}.*upgrade the server"
-    )
-    assert not replica.is_ready("replica")
 
 
 @pytest.mark.interop

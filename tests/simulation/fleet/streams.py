@@ -21,6 +21,7 @@ from rostra.common.model.identity import Identity
 from rostra.common.role_clients.messages import BARRIER_CONTACT_S, REPORT_S
 from rostra.common.rpc.channels import OPTIONS
 from rostra.common.rpc.hello import make_hello
+from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.status import detail_from_error, rpc_from_error
 from rostra.errors import Busy, NoLeader
 from rostra.v1 import catalog_stream_pb2 as pb
@@ -251,14 +252,16 @@ class Server(RaftNode):
     def _welcome(self, call: Call, opening: pb.WatchRequest) -> None:
         call.start_index = opening.place.index
         relation = pb.PLACE_RELATION_AHEAD if call.start_index > self.applied else pb.PLACE_RELATION_SAME
-        hello = pb.WatchResponse(hello=self._hello, relation=relation, batches=True, watches_tokens=True)
+        hello = pb.WatchResponse(hello=self._hello, relation=relation)
         self.queue.add(HELLO_S * self.move_cost, partial(call.deliver, hello))
         self._watches[call.watch_id] = call
         self._reports.add(call.listener, self.contact())
         self._send_responses(call, cost_s=0.0)  # measured with the Hello
 
     def _take_requests(self, call: Call, requests: list[pb.WatchRequest]) -> None:
-        responses = [self._subscribe(call, each.subscribe) for each in requests if each.HasField("subscribe")]
+        responses = [
+            self._subscribe(call, each.subscribe) for each in requests if each.HasField("subscribe") and not each.subscribe.consistency
+        ]
         if responses:
             self._send_responses(call, *responses, cost_s=MESSAGE_S if call.has_views else VIEWS_S * self.move_cost - MESSAGE_S)
             if not call.has_views:
@@ -266,6 +269,8 @@ class Server(RaftNode):
                 self.queue.add(0.0, partial(call.channel.on_views, call))
         for request in requests:
             match request.WhichOneof("content"):
+                case "subscribe" if request.subscribe.consistency:
+                    self.ask(Request(partial(self._read_fresh, call, request.subscribe)), HOLD_S)
                 case "unsubscribe":
                     call.names.pop(request.unsubscribe.subscription, None)
                 case "barrier":
@@ -275,11 +280,19 @@ class Server(RaftNode):
                     self._reports.set_max_interval(call.listener, request.pace.longest_ms, self.contact)
                     self._send_responses(call)
 
-    def _subscribe(self, call: Call, request: pb.Subscribe) -> pb.WatchResponse:
+    def _read_fresh(self, call: Call, request: pb.Subscribe, index: int) -> None:
+        self._send_responses(call, self._subscribe(call, request, is_fresh=index > 0))
+
+    def _subscribe(self, call: Call, request: pb.Subscribe, *, is_fresh: bool = False) -> pb.WatchResponse:
         if not request.once:
             call.names[request.subscription] = request.topic.name
         index = self.cluster.changed.get(request.topic.name, 1)
-        response = {"subscription": request.subscription, "index": index if index <= self.applied else 1, "once": request.once}
+        response = {
+            "subscription": request.subscription,
+            "index": index if index <= self.applied else 1,
+            "once": request.once,
+            "fresh": is_fresh,
+        }
         return pb.WatchResponse(resumed=response) if request.resume_index >= response["index"] else pb.WatchResponse(snapshot=response)
 
     def _publish(self, before: int) -> None:

@@ -49,7 +49,6 @@ class Catalog:
         self.nodes: dict[str, Node] = {}
         self.instances: dict[tuple[str, str], ServiceInstance] = {}
         self.index = 1
-        self.supports_address_topics = True
         self.contact = Contact(known_leader=True, caught_up=ready)
         self.ready = ready
         self.reads: list[tuple[Topic, ...]] = []
@@ -164,8 +163,7 @@ class Asker:
     def wire(self, query: dns.message.Message, transport: Transport = Transport.UDP) -> bytes:
         outcome = self.core.respond(query.to_wire(), transport, self.catalog.get_view)
         if isinstance(outcome, MissingView) and outcome.render is not None:  # as a responder does, in slices
-            for topic in outcome.topics:
-                self.catalog._view(topic).fragments(outcome.render)
+            self.catalog._view(outcome.topic).fragments(outcome.render)
             outcome = self.core.respond(query.to_wire(), transport, self.catalog.get_view)
         assert isinstance(outcome, bytes), outcome
         return outcome

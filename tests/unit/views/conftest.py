@@ -1,4 +1,4 @@
-"""A hub against fake catalogs, over a socket and within the process, and against catalogs of version 0.2."""
+"""A hub against fake catalogs, over a socket and within the process."""
 
 import asyncio
 import contextlib
@@ -27,18 +27,17 @@ async def subscribed(hub: Hub, topic: Topic) -> View:
 
 
 class World:
-    """A cluster, its catalogs, and hubs that live on them. ``is_old``: the catalogs are of version 0.2."""
+    """A cluster, its catalogs, and hubs that live on them."""
 
-    def __init__(self, transport: str, *, is_old: bool = False) -> None:
+    def __init__(self, transport: str) -> None:
         self.transport = transport
-        self.is_old = is_old
         self.cluster = FakeCluster()
         self.catalogs: list[FakeCatalog] = []
         self.upstreams: list[Upstream] = []
         self._hubs: list[asyncio.Task[None]] = []
 
     async def add_catalog(self) -> FakeCatalog:
-        catalog = FakeCatalog(self.cluster, f"catalog {len(self.catalogs) + 1}", is_old=self.is_old)
+        catalog = FakeCatalog(self.cluster, f"catalog {len(self.catalogs) + 1}")
         self.catalogs.append(catalog)
         self.upstreams.append(await catalog.start(self.transport))
         return catalog
@@ -95,12 +94,8 @@ class World:
         return next(catalog for catalog in self.catalogs if catalog is not self.serving())
 
 
-only_old = pytest.mark.parametrize("world", ["0.2"], indirect=True)
-only_today = pytest.mark.parametrize("world", [pytest.param("socket", marks=pytest.mark.ci), "in-process"], indirect=True)
-
-
-@pytest.fixture(params=[pytest.param("socket", marks=pytest.mark.ci), "in-process", pytest.param("0.2", marks=pytest.mark.ci)])
+@pytest.fixture(params=[pytest.param("socket", marks=pytest.mark.ci), "in-process"])
 async def world(request: pytest.FixtureRequest) -> AsyncIterator[World]:
-    world = World("socket", is_old=True) if request.param == "0.2" else World(request.param)
+    world = World(request.param)
     yield world
     await world.close()

@@ -1,6 +1,6 @@
 """A catalog with a simple inside: one shared log, no index, no ring, and levers to make it lag, stall, break and fall silent.
 
-It serves the real contract, or that of version 0.2, over a socket or within the process, and derives every response by folding the log.
+It serves the real contract over a socket or within the process, and derives every response by folding the log.
 ``test_fake_catalog`` compares it with the real catalog.
 """
 
@@ -120,13 +120,11 @@ class FakeCluster:
 
 
 class FakeCatalog(CatalogStreamServiceServicer):
-    """One server. The levers are plain attributes; gates are open when set. ``is_old``: it speaks the protocol of version 0.2, which has
-    no batches, one-shot reads, log positions or messages for tokens."""
+    """One server. The levers are plain attributes; gates are open when set."""
 
-    def __init__(self, cluster: FakeCluster, name: str, *, is_old: bool = False) -> None:
+    def __init__(self, cluster: FakeCluster, name: str) -> None:
         self.cluster = cluster
         self.name = name
-        self.is_old = is_old
         self.applied = cluster.index
         self.frozen = False
         self.dead = False
@@ -231,8 +229,7 @@ class FakeCatalog(CatalogStreamServiceServicer):
 
     def hello(self, theirs: common_pb2.Hello) -> common_pb2.Hello:
         """Access control is as the hub has it."""
-        access = AccessMode.UNKNOWN if self.is_old else AccessMode(theirs.access)
-        return make_hello(IDENTITY, "catalog", self.cluster.cluster_id, access=access)
+        return make_hello(IDENTITY, "catalog", self.cluster.cluster_id, access=AccessMode(theirs.access))
 
     async def Watch(self, request_iterator: AsyncIterator[pb.WatchRequest], context: Any) -> AsyncIterator[pb.WatchResponse]:  # noqa: N802
         connection = _Connection(self)
@@ -287,6 +284,8 @@ class _Connection:
         self.hello_index: int | None = None
         """The index that the hub named in its Hello; None if it gets no log positions."""
         self.tokens: dict[int, tuple[Topic, int]] = {}
+        self.kept: dict[int, tuple[Topic, int]] = {}
+        """The topic and index of each response that the hub caches, by mark."""
 
     @property
     def is_used(self) -> bool:
@@ -302,8 +301,9 @@ class _Connection:
         return first if len(messages) == 1 else pb.WatchResponse(batch=pb.WatchResponses(responses=messages))
 
     def flush(self) -> None:
-        """Changes of the tokens, then deltas of the topics that are live here."""
+        """Changes of the tokens and of cached responses, then deltas of the topics that are live here."""
         self._send_tokens()
+        self._send_change_notices()
         for number, (topic, sent) in self.topics.items():
             for index, changed, entries in self.catalog.cluster.log:
                 if changed == topic and sent < index <= self.catalog.applied:
@@ -319,7 +319,7 @@ class _Connection:
         match message.WhichOneof("content"):
             case "hello":
                 self._welcome(message)
-            case "batch" if not self.catalog.is_old:
+            case "batch":
                 for request in message.batch.requests:
                     self._take(request)
             case "subscribe":
@@ -327,10 +327,15 @@ class _Connection:
             case "unsubscribe":
                 self.catalog.unsubscribes.append(message.unsubscribe.subscription)
                 self.topics.pop(message.unsubscribe.subscription, None)
-            case "tokens" if not self.catalog.is_old:
+            case "tokens":
                 self.tokens = {number: token for number, token in self.tokens.items() if number not in message.tokens.remove}
                 self.tokens |= {each.number: (token_topic(digest(each.secret)), 0) for each in message.tokens.add}
                 self._send_tokens()
+            case "keep":
+                self.kept[message.keep.mark] = (topic_from_proto(message.keep.topic), message.keep.index)
+                self._send_change_notices()
+                if message.keep.mark in self.kept:
+                    self.queue.put_nowait(pb.WatchResponse(kept=pb.KeptNotice(mark=message.keep.mark, confirmed=True)))
             case "pace":
                 self.catalog.paces.append(message.pace.longest_ms)
             case "barrier":
@@ -340,15 +345,19 @@ class _Connection:
     def _welcome(self, opening: pb.WatchRequest) -> None:
         self.watch_id = opening.watch_id
         welcome = pb.WatchResponse(hello=self.catalog.hello(opening.hello))
-        if not self.catalog.is_old:
-            welcome.batches = welcome.watches_tokens = True
-            self.takes_batches = opening.batches
-            if opening.HasField("place"):
-                self.hello_index = opening.place.index
-                welcome.relation = pb.PLACE_RELATION_AHEAD if self.hello_index > self.catalog.applied else pb.PLACE_RELATION_SAME
+        self.takes_batches = opening.batches
+        if opening.HasField("place"):
+            self.hello_index = opening.place.index
+            welcome.relation = pb.PLACE_RELATION_AHEAD if self.hello_index > self.catalog.applied else pb.PLACE_RELATION_SAME
         self.queue.put_nowait(welcome)
         self._send_contact()
         self.start(self._keep_contact())
+
+    def _send_change_notices(self) -> None:
+        for mark, (topic, index) in tuple(self.kept.items()):
+            if index < (changed := self.catalog.cluster.last_change(topic, self.catalog.applied)):
+                del self.kept[mark]
+                self.queue.put_nowait(pb.WatchResponse(kept=pb.KeptNotice(mark=mark, changed_index=changed)))
 
     def _send_tokens(self) -> None:
         cluster, token_states = self.catalog.cluster, pb.TokenStates(index=self.catalog.applied)
@@ -402,8 +411,10 @@ class _Connection:
         catalog.subscribes.append(request)
         last_change = catalog.cluster.last_change(topic, catalog.applied)
         resume_index = request.resume_index if request.resume_cluster_id == catalog.cluster.cluster_id else 0
-        if request.once and topic.kind in NAMED and not catalog.is_old:
-            self._answer(request.subscription, topic, is_known=resume_index >= last_change)
+        if request.once and topic.kind in NAMED and request.consistency:
+            self.start(self._answer_when_fresh(request, topic, resume_index))
+        elif request.once and topic.kind in NAMED:
+            self._answer(request, topic, resume_index)
         elif resume_index >= max(1, catalog.ring_floor):
             resumed = pb.TopicResumed(subscription=request.subscription, index=last_change)
             self.queue.put_nowait(pb.WatchResponse(resumed=resumed))
@@ -412,14 +423,22 @@ class _Connection:
         else:
             self.start(self._snapshot(request.subscription, topic, catalog.applied))
 
-    def _answer(self, number: int, topic: Topic, *, is_known: bool) -> None:
+    async def _answer_when_fresh(self, request: pb.Subscribe, topic: Topic, resume_index: int) -> None:
+        await self._wait_until_fresh()
+        if request.subscription not in self.catalog.unsubscribes:
+            self._answer(request, topic, resume_index, is_fresh=True)
+
+    def _answer(self, request: pb.Subscribe, topic: Topic, resume_index: int, *, is_fresh: bool = False) -> None:
         cluster, applied = self.catalog.cluster, self.catalog.applied
         index, entries = cluster.last_change(topic, applied), map(entry_to_proto, cluster.contents(topic, applied).values())
         self.has_asked = True
-        if is_known:
-            self.queue.put_nowait(pb.WatchResponse(resumed=pb.TopicResumed(subscription=number, index=index, once=True)))
+        fields: dict[str, Any] = {"subscription": request.subscription, "index": index, "once": True, "fresh": is_fresh}
+        if resume_index >= index:
+            self.queue.put_nowait(pb.WatchResponse(resumed=pb.TopicResumed(**fields)))
         else:
-            self.queue.put_nowait(pb.WatchResponse(snapshot=pb.TopicSnapshot(subscription=number, index=index, entries=entries, once=True)))
+            self.queue.put_nowait(pb.WatchResponse(snapshot=pb.TopicSnapshot(entries=entries, **fields)))
+        if request.mark:
+            self.kept[request.mark] = (topic, max(index, resume_index))
 
     async def _snapshot(self, number: int, topic: Topic, index: int) -> None:
         """As of when it was asked for, in parts; changes since then follow as deltas."""
@@ -446,14 +465,19 @@ class _Connection:
         index = 0
         try:
             async with asyncio.timeout(barrier.timeout_ms / 1000):
-                await self.catalog.barrier_gate.wait()
-                await until(lambda: self.catalog.sees_leader)
-                index = self.catalog.cluster.index
-                await until(lambda: self.catalog.applied >= index)
+                index = await self._wait_until_fresh()
         except TimeoutError:
             error = NoLeader()
         reached = pb.BarrierReached(barrier=barrier.barrier, index=index, error=detail_from_error(error) if error else None)
         self.queue.put_nowait(pb.WatchResponse(barrier_reached=reached))
+
+    async def _wait_until_fresh(self) -> int:
+        """Returns the leader's index, once this catalog has applied it."""
+        await self.catalog.barrier_gate.wait()
+        await until(lambda: self.catalog.sees_leader)
+        index = self.catalog.cluster.index
+        await until(lambda: self.catalog.applied >= index)
+        return index
 
     async def progress(self, index: int) -> None:
         await self.catalog.progress_gate.wait()

@@ -16,8 +16,8 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.log_position import LogPosition
 from rostra.common.model.topics import NODES
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, NumberedWrite, WatchStream, prepare_write
-from rostra.common.role_clients.messages import BarrierRequest, Subscribe, Unsubscribe, WatchRequest
-from rostra.common.role_clients.token_messages import FIRST_NUMBER, WatchTokens
+from rostra.common.role_clients.messages import BarrierRequest, Keep, Subscribe, Unsubscribe, WatchRequest
+from rostra.common.role_clients.token_messages import WatchTokens
 from rostra.v1 import catalog_stream_pb2 as pb
 from tests.unit.catalog.conftest import World as RealWorld
 from tests.unit.catalog.conftest import in_process_world  # noqa: F401
@@ -45,15 +45,19 @@ class Script:
             await step(1, Subscribe(3, WEB, first, cluster, once=True))
             await step(1, Subscribe(4, NODES, 0, "", once=True))
             await step(1, Unsubscribe(4), Subscribe(5, WEB, first, cluster))
-            await self._write(Registration(Node("b", "127.0.0.1"), service=Service("web", "web")))
+            second = await self._write(Registration(Node("b", "127.0.0.1"), service=Service("web", "web")))
             await step(2, BarrierRequest(1, Consistency.DEFAULT, 60.0))
-            await watch.send_tokens(WatchTokens({FIRST_NUMBER: "unknown"}))
+            await watch.send_tokens(WatchTokens({1: "unknown"}))
             await step(2, BarrierRequest(2, Consistency.DEFAULT, 60.0))
+            await step(1, Subscribe(6, WEB, 0, "", once=True, consistency=Consistency.DEFAULT, mark=1))
+            await step(2, Unsubscribe(5), Keep(2, WEB, first), Keep(3, WEB, second))
+            await self._write(Registration(Node("b", "127.0.0.1"), service=Service("web", "web", port=1)))
+            await step(2)
         last = await self._write(Deregistration("a", "web"))
         async with self._watch(LogPosition(last + 1)) as (watch, step):
             await step(1, Subscribe(1, WEB, last + 1, cluster, once=True))
             await step(1, Subscribe(2, WEB, first, cluster, once=True))
-            await step(3, Subscribe(3, WEB, first, cluster))
+            await step(4, Subscribe(3, WEB, first, cluster))
         return self.heard
 
     async def _write(self, command: Command) -> int:
@@ -75,7 +79,7 @@ class Script:
 
         async with self._client.watch(position, receipts=True) as watch:
             first = await self._next(watch)
-            self.heard.append((watch.access, watch.relation, watch.batches, watch.watches_tokens))
+            self.heard.append((watch.access, watch.relation))
             self.heard.append((first.WhichOneof("content"), first.HasField("place")))
             yield watch, step
 
@@ -91,13 +95,14 @@ def _outline(message: pb.WatchResponse) -> tuple[str, dict[str, Any]]:
     kind = message.WhichOneof("content")
     assert kind is not None
     fields = {field.name: value for field, value in getattr(message, kind).ListFields() if field.name not in ("index", "stamp")}
+    fields["changed_index"] = "changed_index" in fields
     fields["entries"] = [(entry.key, entry.WhichOneof("value")) for entry in fields.get("entries", ())]
     fields["states"] = [(state.number, state.grants) for state in fields.get("states", ())]
     return kind, fields
 
 
 async def test_the_fake_catalog_answers_as_the_real_one(in_process_world: RealWorld, monkeypatch: pytest.MonkeyPatch) -> None:  # noqa: F811
-    monkeypatch.setattr("rostra.common.role_clients.catalog_stream.LAYOUT", 0)  # the fake packs nothing, like version 0.4
+    monkeypatch.setattr("rostra.common.role_clients.catalog_stream.LAYOUT", 0)  # the fake packs nothing
     world = World("in-process")
     await world.add_catalog()
     try:

@@ -4,11 +4,10 @@ import pytest
 
 from rostra.common.model.consistency import Consistency
 from rostra.errors import NoLeader, NotConnected
-from rostra.v1 import catalog_stream_pb2 as pb
 from rostra.views.failover.causes import FailureCauses
 from tests.support.waiting import until
 
-from .conftest import World, only_old
+from .conftest import World
 from .fake_catalog import service_topic
 
 WEB = service_topic("web")
@@ -21,20 +20,6 @@ async def test_a_catalog_that_is_dead_is_no_missing_leader(world: World) -> None
     await until(lambda: not hub.upstream)
     with pytest.raises(NoLeader, match=r"^rpc error getting client: no catalog answers this agent: "):
         await hub.read([WEB], Consistency.DEFAULT, timeout_s=0.05)
-
-
-@only_old
-async def test_a_topic_that_holds_the_barriers_up_is_no_missing_leader_and_is_not_named(world: World) -> None:
-    catalog = await world.add_catalog()
-    world.cluster.register("n1", "web")
-    hub = await world.add_hub()
-    await hub.read([WEB], Consistency.DEFAULT)
-    catalog.barrier_gate.clear()
-    catalog.send(pb.WatchResponse(snapshot=pb.TopicSnapshot(subscription=catalog.subscribes[-1].subscription, index=99, more=True)))
-    await until(lambda: hub.stats()["views"]["live_topics"] == "2")
-    with pytest.raises(NoLeader) as caught:
-        await hub.read([], Consistency.DEFAULT, timeout_s=0.05)
-    assert str(caught.value) == "rpc error getting client: this agent is still receiving a large watched topic (service) from its server"
 
 
 def test_servers_that_cannot_be_reached_do_not_hide_that_the_others_have_no_leader() -> None:

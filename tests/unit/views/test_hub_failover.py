@@ -336,9 +336,7 @@ async def test_a_hub_of_a_small_fleet_lives_on_the_catalog_that_leads_and_follow
             assert (await hub.read([WEB], DEFAULT)).views[0].index == index
         polling.cancel()
     assert all(knew), "a move of its own is no loss of the leader"
-    assert sum(catalog.snapshots for catalog in world.catalogs) == 1 + world.is_old, (
-        "one of the service, with 0.2 one of the list, then resumed"
-    )
+    assert sum(catalog.snapshots for catalog in world.catalogs) == 1, "one of the service, which is then resumed"
 
 
 @pytest.mark.ci

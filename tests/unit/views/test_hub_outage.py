@@ -85,10 +85,9 @@ async def test_a_server_that_fails_while_there_is_no_leader_is_left_before_a_kep
             await asyncio.sleep(0.1)
 
 
-@pytest.mark.parametrize("is_old", [False, pytest.param(True, marks=pytest.mark.ci)], ids=["today", "0.2"])
 @in_virtual_time
-async def test_the_server_that_is_left_answers_about_names_and_lists_for_as_long_as_it_is_alone(*, is_old: bool) -> None:
-    async with running(is_old=is_old) as (world, hub, left):
+async def test_the_server_that_is_left_answers_about_names_and_lists_for_as_long_as_it_is_alone() -> None:
+    async with running() as (world, hub, left):
         world.cluster.register("n2", "db")
         await lose_majority(world, hub, left)
         for _ in range(30):
@@ -142,10 +141,9 @@ async def test_a_server_that_lags_denies_no_name_and_its_answers_have_no_leader_
         assert (await hub.read([WEB], Consistency.STALE)).contact.known_leader
 
 
-@pytest.mark.parametrize("is_old", [False, pytest.param(True, marks=pytest.mark.ci)], ids=["today", "0.2"])
 @in_virtual_time
-async def test_the_server_that_is_left_vouches_for_a_token_and_calls_no_new_one_invalid(*, is_old: bool) -> None:
-    async with running(is_old=is_old, down_policy=DownPolicy.KEEP) as (world, hub, left):
+async def test_the_server_that_is_left_vouches_for_a_token_and_calls_no_new_one_invalid() -> None:
+    async with running(down_policy=DownPolicy.KEEP) as (world, hub, left):
         world.cluster.set_token("unused")
         left.frozen = True
         world.cluster.set_token("new")
@@ -155,10 +153,9 @@ async def test_the_server_that_is_left_vouches_for_a_token_and_calls_no_new_one_
             await hub.callers.permissions("new")
 
 
-@pytest.mark.parametrize("is_old", [False, pytest.param(True, marks=pytest.mark.ci)], ids=["today", "0.2"])
 @in_virtual_time
-async def test_the_server_that_is_left_brings_back_no_token_that_the_hub_saw_deleted(*, is_old: bool) -> None:
-    async with running(is_old=is_old, down_policy=DownPolicy.KEEP) as (world, hub, left):
+async def test_the_server_that_is_left_brings_back_no_token_that_the_hub_saw_deleted() -> None:
+    async with running(down_policy=DownPolicy.KEEP) as (world, hub, left):
         world.cluster.set_token("deleted")
         await hub.callers.permissions("deleted")
         left.frozen = True
@@ -169,12 +166,13 @@ async def test_the_server_that_is_left_brings_back_no_token_that_the_hub_saw_del
 
 
 @in_virtual_time
-async def test_of_a_server_that_reports_no_changes_only_the_last_answers_serve_in_an_outage() -> None:
+async def test_only_the_answers_that_have_not_changed_serve_in_an_outage() -> None:
     async with running() as (world, hub, _):
         world.cluster.register("n2", "db")
         assert await stale(hub, DB) == ["n2"]
-        await asyncio.sleep(20.0)
         assert await stale(hub, WEB) == ["n1"]
+        world.cluster.register("n3", "db")
+        await asyncio.sleep(20.0)
         for catalog in world.catalogs:
             catalog.die()
         await asyncio.sleep(60.0)

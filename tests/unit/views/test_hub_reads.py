@@ -15,7 +15,7 @@ from rostra.views.view import View
 from tests.support.virtual_time import pending_for, skip, stopped_clock
 from tests.support.waiting import until
 
-from .conftest import World, only_old, only_today, subscribed
+from .conftest import World, subscribed
 from .fake_catalog import service_topic
 
 WEB = service_topic("web")
@@ -184,7 +184,6 @@ async def test_a_reader_that_gives_up_does_not_disturb_those_of_its_batch(world:
     assert len(await asyncio.gather(*reads[1:])) == 2
 
 
-@only_today
 async def test_random_names_are_one_shot_reads_and_leave_no_subscription(world: World) -> None:
     catalog = await world.add_catalog()
     hub = await world.add_hub()
@@ -195,18 +194,15 @@ async def test_random_names_are_one_shot_reads_and_leave_no_subscription(world: 
     assert hub.stats()["views"]["topics"] == "2"
 
 
-@only_old
-async def test_absence_is_answered_from_the_list_and_random_names_are_not_subscribed(world: World) -> None:
+async def test_an_unknown_node_id_is_answered_from_the_list_and_not_subscribed(world: World) -> None:
     catalog = await world.add_catalog()
     index = world.cluster.register("n1", "web")
     hub = await world.add_hub()
     for consistency in Consistency:
         for number in range(10):
-            view = (await hub.read([service_topic(f"no-{number}")], consistency)).views[0]
+            view = (await hub.read([Topic(TopicKind.NODE, f"00000000-0000-4000-8000-{number:012}")], consistency)).views[0]
             assert (len(view), view.index) == (0, index)
     assert len(catalog.subscribes) == 2
-    world.cluster.register("n1", "no-1")
-    assert len((await hub.read([service_topic("no-1")], DEFAULT)).views[0]) == 1
 
 
 async def test_a_node_is_read_by_name_in_any_case_or_by_id(world: World) -> None:
@@ -217,7 +213,7 @@ async def test_a_node_is_read_by_name_in_any_case_or_by_id(world: World) -> None
     assert isinstance(node, Node)
     for asked in ("node-a", "NODE-A", node.id):
         await hub.read([Topic(TopicKind.NODE, asked)], DEFAULT)
-    assert [request.topic.name for request in catalog.subscribes[2:]] == (["Node-A"] if world.is_old else ["node-a", "node-a", "Node-A"])
+    assert [request.topic.name for request in catalog.subscribes[2:]] == ["node-a", "node-a", "Node-A"]
 
 
 @pytest.mark.ci

@@ -65,7 +65,7 @@ async def test_after_a_write_no_barrier_is_asked_for_where_the_catalog_says_by_i
     catalog.notifies_watches = False
     asked = len(catalog.barriers)
     await hub.write(registration("n1"))
-    assert len(catalog.barriers) == asked + 1, "an older catalog is asked"
+    assert len(catalog.barriers) == asked + 1, "a catalog that reports no progress is asked"
 
 
 @pytest.mark.ci

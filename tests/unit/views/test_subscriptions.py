@@ -13,7 +13,7 @@ from rostra.common.model.topics import NODES, SERVICES, Entry, Topic, TopicKind,
 from rostra.common.role_clients.messages import Delta, Ended, KeptNotice, Resumed, SnapshotPart, Subscribe, Unsubscribe
 from rostra.errors import NoLeader, NotReady, Resync
 from rostra.views.barriers import Barrier
-from rostra.views.subscriptions.confirmations import MAX_IN_FLIGHT, RECENT_S
+from rostra.views.subscriptions.confirmations import MAX_IN_FLIGHT
 from rostra.views.subscriptions.response_cache import MAX_MISSING
 from rostra.views.subscriptions.subscription import Pins, TopicSubscription
 from rostra.views.subscriptions.table import Subscriptions
@@ -268,24 +268,30 @@ def test_only_a_one_shot_read_that_is_not_sent_yet_is_shared(subscriptions: Subs
     assert web.response_seq > since
 
 
-def test_the_answer_of_a_server_that_reports_no_changes_counts_for_seconds_and_is_resumed_after_them(subscriptions: Subscriptions) -> None:
+def test_an_answer_counts_until_its_server_stops_tracking_it_and_is_then_resumed(subscriptions: Subscriptions) -> None:
     subscriptions.open(CLUSTER)
     answer(subscriptions, WEB, "a")
-    subscriptions.confirmations.heard_at = RECENT_S
-    assert subscriptions.get_cached(WEB) is not None
-    subscriptions.confirmations.heard_at = RECENT_S + 1
+    subscriptions.confirmations.heard_at = 500.0
+    subscriptions.on_cache_notice(KeptNotice(subscriptions.get_cached(WEB).mark))
     assert subscriptions.get_cached(WEB) is None
-    web = subscriptions.request_once(WEB, RECENT_S + 1)
+    web = subscriptions.request_once(WEB, 500.0)
     assert subscriptions.get_cached(WEB) is None, "a one-shot read without a response does not renew it"
     subscriptions.resumed(Resumed(sent(subscriptions)[-1].subscription, 10, once=True))
     assert subscriptions.get_cached(WEB) is web
 
 
+def move(subscriptions: Subscriptions, relation: Relation = Relation.SAME) -> None:
+    """Opens a stream to another server, which confirms every cached response that it is asked about."""
+    subscriptions.close()
+    subscriptions.open(CLUSTER, relation)
+    for request in subscriptions.confirmations.take(subscriptions.history.name):
+        subscriptions.on_cache_notice(KeptNotice(request.mark, is_confirmed=True))
+
+
 def ask_a_server_that_lags(subscriptions: Subscriptions, topic: Topic = WEB) -> TopicSubscription:
     """Opens a stream to a server that has not reached index 50, and sends a one-shot read at time 100."""
     subscriptions.history.reached(LogPosition(50, 1))
-    subscriptions.close()
-    subscriptions.open(CLUSTER, Relation.AHEAD)
+    move(subscriptions, Relation.AHEAD)
     asked = subscriptions.request_once(topic, 100.0)
     assert len(sent(subscriptions)) == 1
     return asked
@@ -359,10 +365,10 @@ def test_nothing_is_kept_of_another_log(subscriptions: Subscriptions, relations:
     subscriptions.open(CLUSTER)
     answer(subscriptions, WEB, "a")
     for relation in relations:
-        assert subscriptions.get_cached(WEB) is not None
-        subscriptions.close()
-        subscriptions.open(CLUSTER, relation)
+        move(subscriptions, relation)
     assert subscriptions.get_cached(WEB) is None
+    subscriptions.request_once(WEB, 0.0)
+    assert sent(subscriptions)[-1].resume_index == 0
 
 
 def test_what_is_under_way_for_a_topic_that_was_let_go_is_passed_over(subscriptions: Subscriptions) -> None:
@@ -411,7 +417,7 @@ def test_a_snapshot_like_a_view_that_is_gone_or_ahead_is_asked_for_again(example
 
 
 def test_a_server_that_lags_does_not_bring_back_an_answer_that_is_known_to_have_changed(subscriptions: Subscriptions) -> None:
-    subscriptions.open(CLUSTER, has_change_notices=True)
+    subscriptions.open(CLUSTER)
     answer(subscriptions, WEB, "a")
     subscriptions.on_cache_notice(KeptNotice(subscriptions.get_cached(WEB).mark, changed_index=20))
     web = ask_a_server_that_lags(subscriptions)
@@ -440,12 +446,14 @@ def test_an_answer_of_a_former_cluster_does_not_serve_while_it_is_asked_again(su
     assert subscriptions.get_cached(WEB) is None
 
 
-def test_a_confirmed_answer_still_serves_after_a_move_to_a_server_that_reports_no_changes(subscriptions: Subscriptions) -> None:
-    subscriptions.open(CLUSTER, has_change_notices=True)
-    answer(subscriptions, WEB, "a")
-    subscriptions.confirmations.heard_at = 10 * RECENT_S
-    subscriptions.close()
+def test_after_a_move_an_answer_serves_once_the_new_server_has_confirmed_it(subscriptions: Subscriptions) -> None:
     subscriptions.open(CLUSTER)
+    answer(subscriptions, WEB, "a")
+    subscriptions.close()
+    assert subscriptions.get_cached(WEB) is not None
+    subscriptions.open(CLUSTER)
+    assert subscriptions.get_cached(WEB) is None
+    move(subscriptions)
     assert subscriptions.get_cached(WEB) is not None
 
 
@@ -455,7 +463,7 @@ def test_confirmations_that_a_lost_server_owes_are_requested_from_the_next(subsc
         answer(subscriptions, Topic(TopicKind.SERVICE, f"s{number}"), "a")
     for _ in range(2):
         subscriptions.close()
-        subscriptions.open(CLUSTER, has_change_notices=True)
+        subscriptions.open(CLUSTER)
         assert len(subscriptions.confirmations.take(subscriptions.history.name)) == MAX_IN_FLIGHT
 
 

@@ -22,9 +22,9 @@ def _real_pace(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @asynccontextmanager
-async def running(*, is_old: bool = False, down_policy: DownPolicy | None = None) -> AsyncGenerator[tuple[World, Hub, FakeCatalog]]:
+async def running(*, down_policy: DownPolicy | None = None) -> AsyncGenerator[tuple[World, Hub, FakeCatalog]]:
     """A hub, and the catalog that it does not use. The service web has an instance on n1."""
-    world = World("in-process", is_old=is_old)
+    world = World("in-process")
     for _ in range(2):
         await world.add_catalog()
     world.cluster.register("n1", "web")

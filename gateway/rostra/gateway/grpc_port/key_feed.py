@@ -206,9 +206,9 @@ class KeyFeed:
             self._restart()
         elif view.index != recent.end:
             self._up_to_date.clear()
-            # A merged delta combines several changes and omits the overwritten values, and an old server does not say which deltas are
-            # merged. Watchers must then fetch the single changes from the catalog.
-            if view.index == self._subscription.merged_index or not self._hub.marks_merged_deltas:
+            # A merged delta combines several changes and omits the overwritten values. Watchers must then fetch the single changes
+            # from the catalog.
+            if view.index == self._subscription.merged_index:
                 recent.restart(view.index)
             elif view.delta:
                 position = WatchKeysResponse(position=self.position_at(view.index))

@@ -56,8 +56,7 @@ class KeyWatch(CallReader):
             caller.require(Resource.KEY, Level.READ, rule_name(self._request.key))
 
     async def responses(self) -> AsyncGenerator[Encoded]:
-        """Yields the messages of the watch. Stops without an error if the server is older than 0.8. The catalog must then continue after
-        ``position``."""
+        """Yields the messages of the watch."""
         feed: KeyFeed | None = None
         reading: Reading | None = None
         try:
@@ -66,9 +65,6 @@ class KeyWatch(CallReader):
                 is_confirmed = self._progress.is_due
                 if reading is None or is_confirmed or feed is None or reading.views[0] is not feed.view:
                     reading = await self._read(subscribes=True)
-                # a server before 0.8 does not say when it combines changes, so the feed could miss some
-                if not self._hub.marks_merged_deltas:
-                    return
                 if feed is None or reading.views[0] is not feed.view:
                     previous, feed = feed, self._feeds.join(self._hub, reading.views[0], self)
                     if previous is not None:

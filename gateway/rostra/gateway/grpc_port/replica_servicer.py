@@ -38,9 +38,6 @@ log = logging.getLogger("rostra.agent")
 CREATE_SESSION: Final = "/rostra.v1.SessionService/CreateSession"
 WARN_EVERY_S: Final = 60.0
 NO_AGENT: Final = "this gateway is a replica, and has no node of its own: send this request to an agent"
-OLD_SERVERS: Final = (
-    "not all servers support services and checks through a gateway replica: send this request to an agent, or use /v1/catalog/register"
-)
 _HTTP_CLIENT: Final[ContextVar[tuple[str, str]]] = ContextVar("addresses of the HTTP client", default=("", ""))
 
 
@@ -75,8 +72,8 @@ class ReplicaAgent:
     async def create_virtual_session(
         self, request: sessions_pb2.CreateSessionRequest, context: Any
     ) -> sessions_pb2.CreateSessionResponse | None:
-        """Creates a session on the client's virtual node. Returns None if the servers are too old or that node cannot hold it, so that the
-        session needs a server's node."""
+        """Creates a session on the client's virtual node. Returns None if that node cannot hold it, so that the session needs a server's
+        node."""
         response: sessions_pb2.CreateSessionResponse | None = None
         address, _ = self._addresses(context)
         try:
@@ -126,15 +123,10 @@ class ReplicaAgent:
 
     async def _forward(self, kind: str, request: Any, context: Any, wait_s: float = 0.0) -> Any:
         address, sender = self._addresses(context)
-        try:
-            if kind == "update_ttl":
-                heartbeat = SendHeartbeatRequest(client_address=address, update_ttl=request, sender_address=sender)
-                return (await self._outbox.send(heartbeat)).update_ttl
-            return await self._client.call(address, kind, request, wait_s=wait_s)
-        except Unsupported as error:
-            if not getattr(request, "paged", True):  # an unpaged list also gets this error if it is too large for one message
-                raise
-            raise Unsupported(f"{OLD_SERVERS} ({error})") from None
+        if kind == "update_ttl":
+            heartbeat = SendHeartbeatRequest(client_address=address, update_ttl=request, sender_address=sender)
+            return (await self._outbox.send(heartbeat)).update_ttl
+        return await self._client.call(address, kind, request, wait_s=wait_s)
 
     def _addresses_in(self, peer: str, headers: Mapping[str, str]) -> tuple[str, str]:
         """Returns the address that selects the virtual node and, if that is empty, the apparent address of the sender."""

@@ -86,9 +86,7 @@ class _ViewReads:
             reader, selection = HubReader(self._waiting_calls_of(hub), request), self._selection(request)
             page = NamedPage(request, f"instances/{request.service.lower()}", parts=2)
             with _suppress_view_errors(hub):
-                state = await reader.read(request.options)
-                if not hub.has_old_server:  # a new hub learns its server's version only from this read
-                    return await list_response(state, selection, page)
+                return await list_response(await reader.read(request.options), selection, page)
         return await self.call_catalog(LIST, request, context)
 
     async def watch(self, request: catalog_pb2.WatchServiceInstancesRequest, context: Any) -> AsyncIterator[Any]:
@@ -103,9 +101,7 @@ class _ViewReads:
                 yield response
 
     async def watch_keys(self, request: WatchKeysRequest, context: Any) -> AsyncIterator[Any]:
-        hub = self._hub_for(request) if self._has_key_topic(request) else None
-        # a server before 0.8 does not say when it combines changes, so a view could miss some
-        if hub is not None and hub.marks_merged_deltas:
+        if self._has_key_topic(request) and (hub := self._hub_for(request)) is not None:
             watch = KeyWatch(self._waiting_calls_of(hub), self._key_feeds, request, partial(self._resume_at_catalog, request, context))
             with _suppress_view_errors(hub):
                 async with aclosing(watch.responses()) as responses:
@@ -132,14 +128,11 @@ class _ViewReads:
         return behaviour_of(handler)(request if handler.request_deserializer else request.SerializeToString(), context)
 
     def _hub_for(self, request: InstancesRequest | WatchKeysRequest) -> Hub | None:
-        """Returns the hub for the request's datacenter, or None if the catalog must serve it. That includes hubs with a server older than
-        0.6, which may ignore ``after`` and so could not continue a list whose first page came from a view."""
-        name, hub = request.header.datacenter, self._hub
-        if name.lower() not in ("", self._datacenter.lower()):
-            if self._others is None or not self._others.knows(name):
-                return None
-            hub = self._others.reach(name)
-        return None if hub.has_old_server else hub
+        """Returns the hub for the request's datacenter, or None if the catalog must serve it."""
+        name = request.header.datacenter
+        if name.lower() in ("", self._datacenter.lower()):
+            return self._hub
+        return self._others.reach(name) if self._others is not None and self._others.knows(name) else None
 
     def _selection(self, request: InstancesRequest) -> Selection:
         return Selection.of(request, self._schemas_of(request.header.datacenter.lower() or self._datacenter).instance)

@@ -70,12 +70,6 @@ def names_json(records: Sequence[KeyValue]) -> bytes:
         return join_list([key_name(record.key) for record in records])
 
 
-def cut_name(key: bytes, prefix: bytes, separator: bytes) -> bytes:
-    """Truncates the key after the first separator that follows the prefix. An empty separator truncates nothing."""
-    end = key.find(separator, len(prefix)) if separator else -1
-    return key if end < 0 else key[: end + len(separator)]
-
-
 def list_body(records: Sequence[bytes]) -> bytes:
     """Returns the body of a response with these records."""
     return join_list(records) if records else b""

@@ -251,7 +251,7 @@ class Reads:
             self._catalog_reads -= 1
 
     async def serve_without_views(self, read: Read, *, may_block: bool = True) -> HttpResponse | StreamedResponse | None:
-        """Has the catalog select the list. Returns None if the read is not a list, or if the server is too old."""
+        """Has the catalog select the list. Returns None if the read is not a list, or if a link cannot apply its filter."""
         try:
             return await self._list_from_catalog(read.with_staleness_limit(self.reader.contact), may_block=may_block)
         except Unsupported:

@@ -76,6 +76,6 @@ class ServersGossip:
         if without_service:
             raise Unsupported(
                 f"listing members is not supported at {', '.join(without_service)}: a replica needs the server port of a rostra server; "
-                "check the address, or upgrade the server"
+                "check the address"
             )
         raise Unavailable(f"no server answers the gossip query: {'; '.join(failures[:3])}")

@@ -42,7 +42,7 @@ class ServersOfReplica(ServersByGossip):
     ) -> None:
         super().__init__(gossip, identity, connector, entries)
         self.unusable_reason = "no server has returned the member list yet"
-        """Why the servers may be unusable for a replica. It becomes empty at the first sign that their version is recent enough."""
+        """Why the servers may be unusable for a replica. It becomes empty at the first sign that an address is a server port."""
         self._port = port
         self._is_served = is_served
         self._resolved: dict[str, list[str]] = {}

@@ -5,7 +5,6 @@ connection to another secure cluster, the *provider*.
 """
 
 import asyncio
-import contextlib
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
@@ -14,15 +13,12 @@ from rostra.common.model.links import LinkState
 from rostra.common.model.servers import Datacenter
 from rostra.common.part import Part
 from rostra.common.role_clients.catalog import CatalogClient
-from rostra.errors import NoPath, PermissionDenied, RostraError
+from rostra.errors import NoPath, PermissionDenied
 from rostra.views.access.limited_reader import LimitedReader
 from rostra.views.hub import Hub
-from rostra.views.streams.activity import IS_BACKGROUND
 lazy from rostra.views.link_hub import LinkHub
 
 _REFUSED: Final = "was refused by its provider"
-POLL_INTERVAL_S: Final = 2.0
-"""How often a server of version 0.3 or older is polled for the datacenters. Newer servers send each change."""
 
 
 class LimitedDatacenters:
@@ -63,29 +59,22 @@ class DatacenterViews(Part):
         self._make_link_hub = make_link_hub
         self._known: Mapping[str, Datacenter] = {}
         """The other datacenters, by lower-case name."""
-        self._last_list: Sequence[Datacenter] | None = ()
+        self._last_list: Sequence[Datacenter] = ()
         self._streamed: Mapping[str, Datacenter] = {}
         """Those of them that were in the last list from the hub's stream."""
-        self._must_poll = asyncio.Event()
         self._hubs: dict[str, Hub] = {}
         self._link_hubs: dict[str, LinkHub] = {}
         """The hubs of links, by link ID."""
         self._hubs_to_start: asyncio.Queue[Hub] = asyncio.Queue()
 
-    def update(self, datacenters: Sequence[Datacenter] | None) -> None:
+    def update(self, datacenters: Sequence[Datacenter]) -> None:
         """Applies the list of datacenters from the current server.
 
-        An empty list means that the server does not know them yet, so the last list stays. None means that it sends no lists, and must be
-        polled.
+        An empty list means that the server does not know them yet, so the last list stays.
         """
         if datacenters is self._last_list:
             return
         self._last_list = datacenters
-        if datacenters is None:
-            self._streamed = {}
-            self._must_poll.set()
-            return
-        self._must_poll.clear()
         if datacenters:
             self._known = self._streamed = self._others(datacenters)
             self._close_link_hubs()
@@ -168,17 +157,9 @@ class DatacenterViews(Part):
     async def run(self) -> None:
         """Runs until it is cancelled."""
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._poll(), name="datacenters: poll")
             while True:
                 hub = await self._hubs_to_start.get()
                 tasks.create_task(hub.run(), name="datacenters: views")
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
         return {"consul": {"known_datacenters": str(len(self._known) + 1)}}
-
-    async def _poll(self) -> None:
-        IS_BACKGROUND.set(True)
-        while await self._must_poll.wait():
-            with contextlib.suppress(RostraError):  # the last list stays valid until a catalog responds again
-                await self.list()
-            await asyncio.sleep(POLL_INTERVAL_S)

@@ -68,10 +68,8 @@ class ServersByGossip(Part):
         self._upstreams: dict[str, Upstream] = {}
         self._cluster = ""
         """This node's own cluster tag."""
-        self._tags: dict[str, str | None] = {}
-        """The cluster tag of each live server, by address. It is None for versions before 0.4."""
-        self._hello_clusters: dict[str, str] = {}
-        """The cluster that each live server named in its last Hello, by address."""
+        self._tags: dict[str, str] = {}
+        """The cluster tag of each live server, by address. It is empty if the server does not know its cluster yet."""
         self._used_cluster = ""
         """The cluster of the last accepted Hello. It applies while this node has no cluster tag."""
         self._switches_at = 0.0
@@ -142,8 +140,7 @@ class ServersByGossip(Part):
             if member.name == self._identity.name:
                 self._set_cluster(member.tags.get(CLUSTER_TAG, ""))
         alive = {server_address(server): server for server in self._servers.values() if server.status is MemberStatus.ALIVE}
-        self._tags = {address: server.tags.get(CLUSTER_TAG) for address, server in alive.items()}
-        self._hello_clusters = {address: cluster for address, cluster in self._hello_clusters.items() if address in alive}
+        self._tags = {address: server.tags.get(CLUSTER_TAG, "") for address, server in alive.items()}
         known, connect = self._upstreams, self._connector.connect
         self._upstreams = {
             address: known.get(address) or Upstream(address, connect(address), partial(self._check_cluster, address))
@@ -159,17 +156,12 @@ class ServersByGossip(Part):
     def _check_cluster(self, address: str, cluster_id: str) -> None:
         """Raises ``NotServed`` if the cluster ID in a server's Hello message is not this node's.
 
-        The Hello decides, because tags can lag and older servers have none. Without tags, gossip cannot move this node to a cluster of
-        older servers. This process therefore accepts such a cluster itself if no server of its own cluster is alive.
+        The Hello decides, because tags can lag. A node without a cluster tag stays with the cluster that it has used, while another
+        server of that cluster is alive.
         """
-        reported = self._hello_clusters[address] = cluster_tag(cluster_id)
-        own = self._cluster or self._used_cluster
-        if own and reported != own:
-            is_chosen_by_gossip = self._cluster and self._tags.get(address, "") is not None
-            if is_chosen_by_gossip or any(
-                (tag or self._hello_clusters.get(each)) == own for each, tag in self._tags.items() if each != address
-            ):
-                raise NotServed(f"the server at {address} belongs to cluster {reported}, but this node belongs to cluster {own}")
+        reported, own = cluster_tag(cluster_id), self._cluster or self._used_cluster
+        if own not in ("", reported) and (self._cluster or any(tag == own for each, tag in self._tags.items() if each != address)):
+            raise NotServed(f"the server at {address} belongs to cluster {reported}, but this node belongs to cluster {own}")
         self._used_cluster = reported
 
     def _is_agent(self, member: Member) -> bool:

@@ -14,5 +14,4 @@
 ``one_shot_reads``          reads one service or node without a subscription
 ``topic_lists``             implements ``ListTopic``, which streams a large list in pages
 ``member_claims``           checks for a listener whether its callers are admitted nodes
-``older_watchers``          handles agents of version 0.2, which cannot detect that the log was rolled back
 """

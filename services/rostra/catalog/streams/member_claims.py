@@ -46,7 +46,7 @@ def unsupported_claims(access: AccessTables, claims: Sequence[MemberClaim]) -> l
 
     @cache
     def any_member_lacks_key() -> bool:
-        """Whether some node has not reported its key since the upgrade from version 0.3."""
+        """Whether some client's record, as version 0.3 stored it, still has no key."""
         records = map(access.member, access.tokens.members)
         return any(
             each is not None and (each.membership is None or not (each.membership.key or each.membership.is_server)) for each in records

@@ -39,7 +39,6 @@ from rostra.catalog.streams.messages import (
     topic_of,
     unbatched_requests,
 )
-from rostra.catalog.streams.older_watchers import OlderWatchers
 from rostra.catalog.streams.one_shot_reads import OneShotReads
 from rostra.catalog.streams.pending_streams import PendingStreams
 from rostra.catalog.streams.reports import ReportScheduler
@@ -103,8 +102,6 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         self._leadership = parts.leadership
         self._datacenters = parts.datacenters
         self.lists = TopicLists(parts)
-        self._older_watchers = OlderWatchers(parts)
-        """Detects a rollback of the log for agents of version 0.2, which send no log position."""
         self.one_shot_reads = OneShotReads(parts)
         self._watches: set[Watcher] = set()
         self._watches_by_id: dict[int, Watcher] = {}
@@ -197,7 +194,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         if opening.may_wait:
             await self.pending_streams.enter()
         if refusal := self._access.refusal:
-            if opening.hello.access:  # an older watcher would mistake the Hello for acceptance
+            if opening.hello.access:  # a watcher that states no ACL mode would mistake the Hello for acceptance
                 yield catalog_stream_pb2.WatchResponse(hello=self._hello())
             raise NotServed(refusal)
         if not self._driver.is_caught_up(self._leadership.commit_index):
@@ -205,11 +202,9 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         check_hello(opening.hello, self._driver.cluster_id)
         watch = Watcher(opening, self._wakes, self._token_watches)
         hello_response = await self._hello_response(opening, watch)
-        # Announces the optional features that this version supports.
-        hello_response.batches = hello_response.watches_tokens = hello_response.fresh_answers = hello_response.tells_changes = (
-            hello_response.finds_addresses
-        ) = True
-        hello_response.marks_merged_deltas = True
+        # Without these flags, an agent of 0.12 would not use the features.
+        hello_response.batches = hello_response.watches_tokens = hello_response.fresh_answers = True
+        hello_response.tells_changes = hello_response.finds_addresses = hello_response.marks_merged_deltas = True
         self._add_datacenters(watch, hello_response)
         yield hello_response
         if self._access.refusal:  # access was refused in the meantime
@@ -310,13 +305,11 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         entry (``OTHER``). In the last case, waits for the leader first, because only the leader can determine which of them is outdated.
         """
         if not opening.HasField("place"):
-            watch.cluster_id = self._older_watchers.cluster_id(opening.hello)
-            return catalog_stream_pb2.WatchResponse(hello=self._hello(watch.cluster_id))
+            return catalog_stream_pb2.WatchResponse(hello=self._hello())
         position = LogPosition(opening.place.index, opening.place.stamp)
         if self._driver.state.relation(position) is Relation.OTHER:
             await self._reads.wait_until_fresh(Consistency.CONSISTENT, LEADER_CONFIRM_TIMEOUT_S)
         relation = self._driver.state.relation(position)
-        watch.cluster_id = self._driver.cluster_id
         watch.position = position if relation is Relation.AHEAD else self._driver.state.position
         return catalog_stream_pb2.WatchResponse(hello=self._hello(), relation=catalog_stream_pb2.PlaceRelation.ValueType(relation.value))
 
@@ -343,10 +336,6 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         if relation is not Relation.AHEAD:
             watch.end(Resync("the cached data may be from a different Raft log than the catalog's"))
         return None
-
-    async def _close_if_rolled_back(self, watch: Watcher, topic: Topic, index: int) -> None:
-        if await self._older_watchers.confirm_rollback(watch.hello, topic, index):
-            watch.end(Resync("the Raft log was rolled back"))
 
     async def _handle_watch_requests(self, requests: Any, watch: Watcher, stream_tasks: StreamTasks) -> None:
         key_queue = KeySubscriptionQueue(self._key_turns)
@@ -444,14 +433,6 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         except RostraError as error:
             watch.outbox.refuse(request.subscription, error)
             return
-        resume_index = request.resume_index if request.resume_cluster_id == watch.cluster_id else 0
-        if (
-            watch.position is None
-            and watch.rollback_checks < MAX_BARRIERS
-            and self._older_watchers.is_view_ahead(watch.hello, topic, resume_index)
-        ):
-            watch.rollback_checks += 1
-            stream_tasks.start(self._close_if_rolled_back(watch, topic, resume_index), "catalog: view of an older agent")
         caller = self._access.caller_now(secret)
         if caller is None:
             watch.pending_subscriptions.add(request.subscription)
@@ -487,7 +468,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         is_fresh: bool = False,
     ) -> None:
         """Serves a request whose token is resolved: as a one-shot read if requested and possible, otherwise as a subscription."""
-        resumes = bool(request.resume_index) and request.resume_cluster_id == watch.cluster_id
+        resumes = bool(request.resume_index) and request.resume_cluster_id == self._driver.cluster_id
         if request.once and caller is not None and watch.outbox.response_bytes < MAX_RESPONSE_BYTES:
             response = self.one_shot_reads.respond(request, topic, caller, resumes=resumes, may_pack=watch.reads_packed, is_fresh=is_fresh)
             if response is not None:
@@ -579,8 +560,8 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
     def _forward_to_datacenter(self, method: RemoteMethod, opening: Any, requests: Any) -> AsyncGenerator[Any]:
         return self._datacenters.forward_stream(method, opening.hello.datacenter, opening, requests)
 
-    def _hello(self, cluster_id: str = "") -> common_pb2.Hello:
-        hello = make_hello(self._identity, "catalog", cluster_id or self._driver.cluster_id, access=self._access.mode)
+    def _hello(self) -> common_pb2.Hello:
+        hello = make_hello(self._identity, "catalog", self._driver.cluster_id, access=self._access.mode)
         hello.access_refusal = self._access.refusal
         return hello
 

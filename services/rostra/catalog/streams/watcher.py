@@ -28,8 +28,6 @@ class Watcher:
     """One Watch stream."""
 
     def __init__(self, opening: catalog_stream_pb2.WatchRequest, wakes: TurnLimit, token_watches: TokenWatches) -> None:
-        self.hello = opening.hello
-        """The watcher's handshake message."""
         self.has_prompt_barriers = opening.prompt_barriers
         """Whether a barrier response may overtake a topic's new snapshot, and key subscriptions that arrived in a batch."""
         self.reads_packed = opening.packed_layout == LAYOUT
@@ -37,12 +35,8 @@ class Watcher:
         self.wants_datacenters = opening.datacenters
         self.datacenters: catalog_stream_pb2.DatacenterList | None = None
         """The last list that was sent."""
-        self.cluster_id = ""
-        """The cluster ID that was sent to the watcher."""
         self.position: LogPosition | None = None
-        """The last log position that the watcher knows. None for an older agent, which sends no position."""
-        self.rollback_checks = 0
-        """The number of an older agent's views that were compared with the leader's state, to detect a rollback of the log."""
+        """The last log position that the watcher knows. None if it has not requested log positions."""
         self.changed = asyncio.Event()
         """Wakes the task that sends on the stream."""
         self.backlog = Backlog()

@@ -278,8 +278,8 @@ class TopicParts:
     def recheck_visibility(self, key: str) -> None:
         """Re-evaluates who may see an entry after its node or service was renamed.
 
-        Older servers do not raise the topic's index for a rename, so no delta is possible. If the entry's visibility changes, the watchers
-        of all parts get a snapshot.
+        A rename does not raise the topic's index, so no delta is possible. If the entry's visibility changes, the watchers of all parts
+        get a snapshot.
         """
         state = self._state()
         entry = topic_entry(state.store, self.topic, key, state.topics.of(self.topic))

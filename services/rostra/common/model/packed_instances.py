@@ -20,8 +20,8 @@ from rostra.common.model.topics import Entry
 from rostra.errors import Unavailable
 
 LAYOUT: Final = 1
-"""The version of the encoding. Increment it when a field of these classes changes; a test checks that. It is never 0, which asks for
-no packing."""
+"""The version of the encoding. Increment it when a field of these classes changes; a test checks that. It is never 0, which means that a
+client reads only protobuf entries."""
 
 _BEFORE_DEFINITION: Final = Check.__struct_fields__.index("definition")
 _start_of_check: Final = attrgetter(*Check.__struct_fields__[:_BEFORE_DEFINITION])

@@ -74,7 +74,7 @@ NODES: Final = Topic(TopicKind.NODES)
 SERVICES: Final = Topic(TopicKind.SERVICES)
 SERVICES_WITH_INSTANCES: Final = Topic(TopicKind.SERVICES, "instances")
 """The same entries as ``SERVICES``, but an entry also changes whenever an instance of its service does. It is a separate topic, because
-older agents always watch the plain list, and need only the names."""
+readers of the plain list need only the names."""
 ANY_CHECKS: Final = Topic(TopicKind.CHECKS, "any")
 SESSIONS_TOPIC: Final = Topic(TopicKind.SESSIONS)
 ACCESS_TOPIC: Final = Topic(TopicKind.ACCESS)
@@ -131,14 +131,6 @@ def prefix_and_separator(topic: Topic) -> tuple[str, str]:
     """Returns the key or prefix of a KV topic, and its separator, both as ``key_text``."""
     prefix, _, separator = topic.name.partition(_BEFORE_SEPARATOR)
     return prefix, separator
-
-
-def for_older_server(topic: Topic) -> Topic:
-    """Returns the topic to request from a server of version 0.2: the same one, or a larger one if that version lacks it. Readers must be
-    able to use both."""
-    if topic.kind is TopicKind.KEY_NAMES:
-        return Topic(TopicKind.KEYS, prefix_and_separator(topic)[0], topic.visible_set)
-    return Topic(TopicKind.SESSIONS, "", topic.visible_set) if topic.kind in SOME_SESSIONS else topic
 
 
 def node_key(name: str) -> str:

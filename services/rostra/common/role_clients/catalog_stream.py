@@ -27,10 +27,9 @@ from rostra.common.access.modes import AccessMode
 from rostra.common.loop.time_slices import CHECK_EVERY, in_slices
 from rostra.common.model.authors import AGENT, encode_author
 from rostra.common.model.changes import Command
-from rostra.common.model.commands import LARGE_LEVEL, EncodedCommand, check_size, encode_command
+from rostra.common.model.commands import EncodedCommand, check_size, encode_command
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.identity import Identity
-from rostra.common.model.keys import SMALL_VALUE_BYTES
 from rostra.common.model.log_position import LogPosition, Relation
 from rostra.common.model.packed_instances import LAYOUT, unpack
 from rostra.common.model.proto import topic_to_proto
@@ -55,12 +54,12 @@ from rostra.common.role_clients.messages import (
     WriteResult,
 )
 from rostra.common.role_clients.streams import BidiStream, in_groups, milliseconds
-from rostra.common.role_clients.token_messages import WatchTokens, token_requests, token_states, token_states_in_topic
+from rostra.common.role_clients.token_messages import WatchTokens, token_request, token_states
 from rostra.common.rpc.caller import IS_SYNC
 from rostra.common.rpc.hello import make_hello
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.common.rpc.status import error_from_detail
-from rostra.errors import Unavailable, Unsupported
+from rostra.errors import Unavailable
 from rostra.v1 import catalog_stream_pb2, common_pb2
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
 
@@ -91,9 +90,8 @@ def prepare_write(command: Command, request_id: bytes) -> EncodedCommand:
     """Encodes a command, once for all attempts. Raises ``BadRequest`` if it is too large for a message."""
     encoded = encode_command(command, request_id)
     check_size(encoded)
-    # ``IS_SYNC`` is set while the agent syncs its own node to the catalog; the agent is then recorded as the write's author. That need not
-    # raise the command's level (the server version that it requires): the server encodes the command again, and an older server ignores the
-    # author.
+    # ``IS_SYNC`` is set while the agent syncs its own node to the catalog; the agent is then recorded as the write's author.
+    # The command's level stays as it is, because the server encodes the command again.
     return replace(encoded, data=encoded.data + encode_author(AGENT)) if IS_SYNC.get() else encoded
 
 
@@ -166,8 +164,7 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
 
     For a catalog in this process, ``local_barrier_index`` resolves a barrier by a direct call; for other catalogs, ``get_barrier`` is None.
     ``relation`` says whether the server's log has the log position of the opening request: it has that entry, has not reached it, no longer
-    knows it, or is a different log. No event received so far reflects a log entry after ``position``. ``batches`` is whether the server
-    accepts several requests in one message, and one-shot reads (``Subscribe.once``).
+    knows it, or is a different log. No event received so far reflects a log entry after ``position``.
     """
 
     def __init__(self, method: Any, opening: catalog_stream_pb2.WatchRequest, watch_id: int, get_barrier: Any) -> None:
@@ -183,32 +180,14 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
         self.received = 0
         """The number of messages received, counting each member of a batch. It is compared with the number that the server has sent."""
         self._unread: deque[catalog_stream_pb2.WatchResponse] = deque()
-        self.batches = False
-        self.fresh_responses = False
-        """Whether a one-shot read can specify its consistency mode."""
-        self.marks_merged_deltas = False
-        """Whether the server flags a delta that replaces several deltas, as it sends to a client that is far behind."""
-        self.finds_addresses = False
-        """Whether the server has a topic for each address."""
-        self.notifies_changes = False
-        """Whether the server confirms cached responses (``Keep``), and sends a notice when they change."""
         self.relation = Relation.SAME
         self.position = LogPosition()
-        self.watches_tokens = False
-        """Whether the server has dedicated messages for watching tokens. Otherwise each token is watched as a topic."""
-        self.datacenters: Sequence[Datacenter] | None = None
-        """The server's latest list of datacenters, which comes with its Hello or a heartbeat (``Contact``). None if it sends no such
-        list."""
+        self.datacenters: Sequence[Datacenter] = ()
+        """The server's latest list of datacenters, which comes with its Hello or a heartbeat (``Contact``). Empty on a forwarded stream."""
 
     def _accept(self, message: Any) -> None:
         super()._accept(message)
-        self.relation = _RELATIONS.get(message.relation, Relation.SAME)  # an older server compares nothing
-        self.batches = message.batches
-        self.fresh_responses = message.fresh_answers
-        self.finds_addresses = message.finds_addresses
-        self.marks_merged_deltas = message.marks_merged_deltas
-        self.notifies_changes = message.tells_changes
-        self.watches_tokens = message.watches_tokens
+        self.relation = _RELATIONS.get(message.relation, Relation.SAME)  # unspecified if the opening had no position
         self._update_datacenters(message)
 
     def _update_datacenters(self, message: catalog_stream_pb2.WatchResponse) -> None:
@@ -234,9 +213,9 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
         return int(found.index) if found is not None and found.sent == self.received else 0
 
     async def send(self, *requests: WatchRequest) -> None:
-        """Sends requests, in as few messages as the server allows. Waits while the server is slow."""
+        """Sends requests, in as few messages as possible. Waits while the server is slow."""
         messages = [_watch_request(request) for request in requests]
-        for group in in_groups(messages) if self.batches and len(messages) > 1 else ([each] for each in messages):
+        for group in in_groups(messages) if len(messages) > 1 else ([each] for each in messages):
             message = group[0]
             if len(group) > 1:
                 message = catalog_stream_pb2.WatchRequest()
@@ -244,9 +223,8 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
             await self.write(message)
 
     async def send_tokens(self, request: WatchTokens) -> None:
-        """Sends a request to watch tokens, in the form that the server supports."""
-        for message in token_requests(request, as_topics=not self.watches_tokens):
-            await self.write(message)
+        """Sends a request to watch tokens."""
+        await self.write(token_request(request))
 
     async def receive(self) -> WatchEvent:
         """Returns the next event. Skips messages that this version does not know."""
@@ -255,13 +233,9 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
             if message.HasField("batch"):
                 self._unread.extend(message.batch.responses)
                 continue
-            event = (None if self.watches_tokens else token_states_in_topic(message)) or await _watch_event(message)
+            event = await _watch_event(message)
             if message.HasField("place"):
                 self.position = LogPosition(message.place.index, message.place.stamp)
-            elif not self.position.stamp:  # an older server
-                self.position = LogPosition(
-                    max(self.position.index, message.delta.index, message.snapshot.index, message.contact.applied_index)
-                )
             if isinstance(event, Contact):
                 self._update_datacenters(message)
             self.received += 1  # count only after decoding: until then, no view can have the content
@@ -289,15 +263,6 @@ class WriteStream(_CatalogStream[catalog_stream_pb2.WriteRequest, catalog_stream
     """Sends batches of writes, and receives results."""
 
     on_progress: Callable[[WatchProgress], None] | None = None
-
-    def unsupported_error(self, write: EncodedCommand) -> Unsupported | None:
-        """Returns an error if the write is too large for this catalog, or else None. A catalog of version 0.2, whose Hello has no access
-        mode, would close the stream and so fail all other writes too."""
-        if self.access is AccessMode.UNKNOWN and len(write.data) > SMALL_VALUE_BYTES and write.level >= LARGE_LEVEL:
-            return Unsupported(
-                f"a write of {len(write.data)} bytes requires servers of version 0.3 or later: the {self.peer} runs an older version"
-            )
-        return None
 
     async def send(self, writes: Iterable[NumberedWrite]) -> None:
         """Sends one batch. The caller must keep it below the message limit. Waits while the server is slow."""

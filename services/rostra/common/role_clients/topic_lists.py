@@ -70,7 +70,7 @@ class TopicListClient(ServerClient):
 
     async def list(self, selection: Selection, options: ReadOptions, *, only_if_large: bool = False) -> ListedTopic | None:
         """Returns the pages of the selected records that pass the filter of ``options``. With ``only_if_large``, a catalog in another
-        process returns None for a small topic. Raises ``Unsupported`` for a server of version 0.4."""
+        process returns None for a small topic. Raises ``Unsupported`` if a link cannot apply the filter."""
         if (in_process := self._in_process) is not None:
             list_topic = partial(in_process.list, replace(selection, filter=options.filter), options.consistency)
             return await self._servers.call_with_retries(

@@ -96,7 +96,7 @@ class _CachedAnswer:
         for dependency in self._dependencies:
             view = get_view(dependency.topic)
             if view is None and dependency is self._dependencies[0]:
-                raise MissingView((dependency.topic,))
+                raise MissingView(dependency.topic)
             if view is None or not dependency.is_current(view):
                 return False
         return True
@@ -154,8 +154,6 @@ class Core:
         self.settings = settings
         self.knows = knows
         self._home = (home or settings.datacenter).lower()
-        self.finds_addresses: Callable[[], bool] = lambda: True
-        """Returns whether the server can look up services by address, as reverse lookups need."""
         self._source = source
         domains = [settings.domain] + ([settings.alt_domain] if settings.alt_domain.strip(".") else [])
         self.unusable: list[UnusableAddress] = []
@@ -216,7 +214,7 @@ class Core:
         datacenter = form.datacenter if type(form) is UnknownName else ""
         if datacenter and self.knows(datacenter):
             return OtherDatacenter(datacenter)
-        views = ViewReader(get_view, finds_addresses=form is None and self.finds_addresses())
+        views = ViewReader(get_view)
         question = Question(
             request.labels,
             request.qtype,

@@ -5,12 +5,11 @@ switches that reproduce Consul's deviations from the RFCs.
 """
 
 from ipaddress import IPv4Address, IPv6Address
-from typing import Final
 
 from rostra.common.model.address_parsing import canonical_address
-from rostra.common.model.catalog import Node, Service, ServiceInstance, ServiceSummary
-from rostra.common.model.topics import NODES, SERVICES, Topic, TopicKind, node_key
-from rostra.dns.core.answer import Answer, ErrorCode, ExtendedError, Question
+from rostra.common.model.catalog import Node, Service
+from rostra.common.model.topics import NODES, Topic, TopicKind, node_key
+from rostra.dns.core.answer import Answer, ExtendedError, Question
 from rostra.dns.core.choices import Choice, Choices
 from rostra.dns.core.common_answers import address_bodies, alias_to, empty_name, no_data, no_name, records_of
 from rostra.dns.core.names import read_reverse
@@ -18,12 +17,6 @@ from rostra.dns.core.records import address_body, make_body
 from rostra.dns.core.wire import Rcode, RRType
 from rostra.dns.core.zone import AddressRecords
 from rostra.views.view import View
-
-MAX_REVERSE_SERVICES: Final = 256
-"""Maximum number of services that a reverse lookup searches at a server up to version 0.6, which has no address index."""
-_OLDER_SERVER: Final = ExtendedError(
-    ErrorCode.NOT_SUPPORTED, "too many services for a reverse lookup: the server has no address index; upgrade the servers"
-)
 
 
 def answer_address(question: Question, address: IPv4Address | IPv6Address) -> Answer:
@@ -82,10 +75,7 @@ def answer_reverse(question: Question) -> Answer | None:
     zone, text = question.zone, canonical_address(str(address))
     names = [zone.node_name(node) for node in _nodes_at(question, text)]
     if not names:
-        services = _services_at(question, text) if question.view_reader.finds_addresses else _search_services(question, text)
-        if services is None:
-            return undecided_address(question.labels, _OLDER_SERVER)
-        names = [zone.service_name(service) for service in services]
+        names = [zone.service_name(service) for service in _services_at(question, text)]
     choices = Choices(Choice(make_body(RRType.PTR, question.settings.node_ttl_s, name), name) for name in names if name)
     if choices.records:
         return Answer(choices=choices)
@@ -122,20 +112,3 @@ def _services_at(question: Question, address: str) -> list[str]:
         return sorted({each.name.lower(): each.name for each in view.values() if isinstance(each, Service)}.values())
 
     return view.memo("dns: service names", collect)
-
-
-def _search_services(question: Question, address: str) -> list[str] | None:
-    """Reads every service, for a server without the address index. Returns None if there are too many."""
-    summaries = question.view_reader.view(SERVICES)
-    if len(summaries) > MAX_REVERSE_SERVICES:
-        return None
-    names = [summary.name for summary in summaries.values() if isinstance(summary, ServiceSummary)]
-    views = question.view_reader.views([Topic(TopicKind.SERVICE, name) for name in names])
-    return [name for name, view in zip(names, views, strict=True) if address in _service_addresses(view)]
-
-
-def _service_addresses(view: View) -> frozenset[str]:
-    def collect() -> frozenset[str]:
-        return frozenset(canonical_address(value.service.address) for value in view.values() if isinstance(value, ServiceInstance))
-
-    return view.memo("dns: addresses", collect)

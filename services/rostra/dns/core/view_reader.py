@@ -1,6 +1,6 @@
 """Reads the views for one answer, and records the dependencies of that answer, so that it can be cached."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Final
 
 from msgspec import Struct
@@ -23,17 +23,17 @@ at most."""
 
 
 class MissingView(Exception):
-    """The answer needs views that this process does not have, or views with many entries that ``render`` has not yet converted to records.
+    """The answer needs a view that this process does not have, or one with many entries that ``render`` has not yet converted to records.
 
-    The caller fetches the views, renders them in slices if ``render`` is set, and then tries again. ``parsed`` holds the parsed request, so
+    The caller fetches the view, renders it in slices if ``render`` is set, and then tries again. ``parsed`` holds the parsed request, so
     that it need not be parsed twice.
     """
 
     parsed: tuple[Request, Zone, Form | None] | None = None
 
-    def __init__(self, topics: Sequence[Topic], render: Callable[[Entry], object] | None = None) -> None:
-        super().__init__(topics)
-        self.topics = tuple(topics)
+    def __init__(self, topic: Topic, render: Callable[[Entry], object] | None = None) -> None:
+        super().__init__(topic)
+        self.topic = topic
         self.render = render
 
 
@@ -68,10 +68,9 @@ type Dependency = ViewDependency | NodeDependency
 
 
 class ViewReader:
-    """Reads views and records them in ``dependencies``. ``finds_addresses`` says whether the server can look up services by address."""
+    """Reads views and records them in ``dependencies``."""
 
-    def __init__(self, get_view: GetView, *, finds_addresses: bool = True) -> None:
-        self.finds_addresses = finds_addresses
+    def __init__(self, get_view: GetView) -> None:
         self._get_view = get_view
         self._index = 0
         """The highest log index among the views read so far."""
@@ -90,15 +89,8 @@ class ViewReader:
         view = self.view(topic)
         # The result of a one-shot read is not a full view, and caches no rendered entries.
         if view.is_full_view and len(view) > MAX_RENDER_BATCH and view.count_unrendered(render) > MAX_RENDER_BATCH:
-            raise MissingView((topic,), render)
+            raise MissingView(topic, render)
         return view
-
-    def views(self, topics: Sequence[Topic]) -> list[View]:
-        """Returns the views of several topics. Raises one ``MissingView`` for all that this process does not have."""
-        missing = [topic for topic in topics if self._get_view(topic) is None]
-        if missing:
-            raise MissingView(missing)
-        return [self.view(topic) for topic in topics]
 
     def node(self, name: str) -> Entry | None:
         """Returns the entry of a node, or None. Raises ``MissingView`` if this process has neither the node nor the node list."""
@@ -118,6 +110,6 @@ class ViewReader:
     def _get(self, topic: Topic) -> View:
         view = self._get_view(topic)
         if view is None:
-            raise MissingView((topic,))
+            raise MissingView(topic)
         self._index = max(self._index, view.index)
         return view

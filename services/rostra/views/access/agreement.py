@@ -40,9 +40,6 @@ class AccessModeCheck:
         self._refusals: dict[str, str] = {}
         """Why catalogs cannot be used, by address."""
         self._has_warned = False
-        self._is_on = callers.is_on
-        """Whether access control is on, according to the last catalog that reported a mode. Until then, the initial setting of the
-        process."""
 
     def check(self, hello: CatalogHello) -> None:
         """Raises ``NotServed`` if the catalog must not be used."""
@@ -58,13 +55,11 @@ class AccessModeCheck:
 
     def adopt_mode(self, hello: CatalogHello) -> None:
         """Applies the mode of the catalog that the hub has chosen to this process."""
-        if hello.access is not AccessMode.UNKNOWN:
-            self._is_on = hello.access.has_tokens
         if hello.access.has_tokens and self._own_mode is AccessMode.OFF and not self._has_warned:
             self._has_warned = True
             about = {"who": self._name, "catalog": hello.peer}
             log.warning("this process has no acl block: it uses the catalog's ACL mode, but has no tokens of its own", extra=about)
-        self._callers.set_enabled(is_on=self._is_on)
+        self._callers.set_enabled(is_on=hello.access is not AccessMode.OFF)
 
     def _refusal(self, hello: CatalogHello) -> str:
         if not hello.refusal and self._own_mode is AccessMode.ON and hello.access is AccessMode.OFF:

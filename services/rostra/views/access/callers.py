@@ -26,7 +26,7 @@ from rostra.common.access.rules import Rule
 from rostra.common.model.access import ANONYMOUS_TOKEN, TokenGrants, digest
 from rostra.common.model.topics import Topic, TopicKind
 from rostra.common.rpc.caller import TOKEN
-from rostra.errors import BadRequest, NotServed, PermissionDenied, Timeout, Unavailable, UnknownToken
+from rostra.errors import NotServed, PermissionDenied, Timeout, Unavailable, UnknownToken
 from rostra.views.subscriptions.subscription import EVERYTHING
 
 MAX_TOKENS: Final = 1024
@@ -34,7 +34,6 @@ MAX_TOKENS: Final = 1024
 first."""
 LOOKUP_TIMEOUT_S: Final = 1.0
 """How long a token lookup waits once this process has had no server for longer than the RPC hold timeout. Then ``down_policy`` decides."""
-TOO_OLD: Final = "Permission denied: the server does not support access control"
 UNREACHABLE: Final = "no server answers, so the token cannot be checked"
 
 
@@ -329,8 +328,6 @@ class Callers:
                 grants = await self._tokens.look_up(
                     secret, is_fresh=is_fresh, timeout_s=LOOKUP_TIMEOUT_S, waits_for_server=secret not in self._recovery
                 )
-            except BadRequest:  # a server that does not know how to watch tokens
-                raise PermissionDenied(TOO_OLD) from None
             except Unavailable, Timeout:
                 if not self.is_on:
                     continue

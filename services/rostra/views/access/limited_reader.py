@@ -28,10 +28,6 @@ class LimitedReader:
     def changes(self) -> int:
         return self._reader.changes
 
-    @property
-    def supports_address_topics(self) -> bool:
-        return self._reader.supports_address_topics
-
     def mark_used(self) -> None:
         self._reader.mark_used()
 

@@ -22,7 +22,7 @@ from rostra.common.model.access import ANONYMOUS_SECRET, ANONYMOUS_TOKEN, TokenG
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.log_position import FollowedLog
 from rostra.common.model.secret import bounded_secret
-from rostra.common.role_clients.token_messages import FIRST_NUMBER, TokenState, TokenStates, WatchTokens, read_grants
+from rostra.common.role_clients.token_messages import TokenState, TokenStates, WatchTokens, read_grants
 from rostra.errors import Busy, RostraError
 from rostra.views.barriers import Barrier
 
@@ -36,8 +36,6 @@ RULES_FACTOR: Final = 8
 """Rules that were parsed and merged take this many times the bytes of their text."""
 MIN_TOKENS: Final = 1024
 """This many tokens are kept however long their policies are. Otherwise blocking queries could evict each other's tokens forever."""
-MAX_AS_TOPICS: Final = 4096
-"""Maximum number of tokens that are kept with a server of version 0.2, where each counts as a topic of the stream."""
 MAX_LOOKUPS: Final = 4096
 """Maximum number of tokens that are looked up concurrently. A further one is refused with ``Busy``."""
 MAX_BATCH: Final = 256
@@ -75,7 +73,6 @@ class _Token:
 
     __slots__ = (
         "accessor_id",
-        "error",
         "expiration_ns",
         "history",
         "index",
@@ -105,7 +102,6 @@ class _Token:
         """The number of lookups that wait for this token."""
         self.is_unconfirmed = False
         """Whether the response may be outdated, and counts only after a barrier."""
-        self.error: RostraError | None = None
 
     @property
     def is_known(self) -> bool:
@@ -122,7 +118,7 @@ class TokenWatch:
         self._history = history
         self._tokens: OrderedDict[str, _Token] = OrderedDict()
         self._by_number: dict[int, _Token] = {}
-        self._numbers = itertools.count(FIRST_NUMBER)
+        self._numbers = itertools.count(1)
         self._shared: dict[bytes, _SharedGrants] = {}
         self._bytes = 0
         self._streams = itertools.count(1)
@@ -130,7 +126,6 @@ class TokenWatch:
         """The number of the current stream; 0 while there is none."""
         self._no_server_since: float | None = None
         """When a lookup first found that there is no server; None while there is one."""
-        self._as_topics = False
         self._to_add: dict[int, str] = {}
         self._to_remove: list[int] = []
         self._lookups: dict[_Token, asyncio.Event] = {}
@@ -202,10 +197,8 @@ class TokenWatch:
             token.number = next(self._numbers)
             self._watch(token)
 
-    def open(self, *, as_topics: bool) -> None:
-        """Starts a stream, and requests all tokens again. ``as_topics`` is for a server of version 0.2, which watches tokens as topics."""
-        self._as_topics = as_topics
-        self._evict()
+    def open(self) -> None:
+        """Starts a stream, and requests all tokens again."""
         self._stream = next(self._streams)
         self._to_add = {number: token.secret for number, token in self._by_number.items()}
         self.renewing = set(self._to_add)
@@ -232,17 +225,14 @@ class TokenWatch:
             if token is None:
                 continue
             self.renewing.discard(state.number)
-            if state.error is not None:
-                token.error = state.error
-                self._remove(token)
-            elif state.is_pending:
+            if state.is_pending:
                 # The token exists, and its state follows later.
                 token.stream = 0
             else:
                 self._apply_state(token, state, event.index)
             if token.waiters:
                 self._lookups[token].set()
-            elif token.error is None and not token.is_known:
+            elif not token.is_known:
                 self._remove(token)
         self._evict()
 
@@ -300,7 +290,7 @@ class TokenWatch:
         token.waiters -= 1
         if not token.waiters:
             del self._lookups[token]
-            if token.error is None and not token.is_known:
+            if not token.is_known:
                 self._remove(token)
 
     def _timeout_steps(self, step_s: float, longest_s: float) -> Iterator[float]:
@@ -325,20 +315,18 @@ class TokenWatch:
             await self._confirm(token)
 
     async def _wait_for_response(self, token: _Token) -> None:
-        """Waits until the current server has reported on the token. Raises the error that it reports."""
+        """Waits until the current server has reported on the token."""
         responded = self._lookups[token]
-        while token.error is None and not (self._stream and token.stream == self._stream):
+        while not (self._stream and token.stream == self._stream):
             responded.clear()
             await responded.wait()
-        if token.error is not None:
-            raise token.error
 
     async def _confirm(self, token: _Token) -> None:
         """Waits for a barrier that was sent after the response, on the same stream."""
         while True:
             before = (token.number, token.stream)
             await asyncio.shield(self._driver.barrier(Consistency.DEFAULT))
-            if token.error is None and self._stream and before == (token.number, token.stream) == (token.number, self._stream):
+            if self._stream and before == (token.number, token.stream) == (token.number, self._stream):
                 token.is_unconfirmed = False
                 return
             await self._wait_for_response(token)
@@ -366,7 +354,5 @@ class TokenWatch:
     def _evict(self) -> None:
         """Evicts the least recently used tokens until the limits are met. Tokens that are being looked up do not count, so that a flood of
         unknown tokens evicts no others."""
-        while (kept := len(self._tokens) - len(self._lookups)) > MIN_TOKENS and (
-            self._bytes - len(self._lookups) * TOKEN_BYTES > MAX_BYTES or (self._as_topics and kept > MAX_AS_TOPICS)
-        ):
+        while len(self._tokens) - len(self._lookups) > MIN_TOKENS and self._bytes - len(self._lookups) * TOKEN_BYTES > MAX_BYTES:
             self._remove(next(token for token in self._tokens.values() if not token.waiters))

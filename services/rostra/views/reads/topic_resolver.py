@@ -1,23 +1,20 @@
 """Finds the view (this process's copy of a part of the catalog) that serves a requested topic.
 
 Services are found by name, and nodes by name or ID, case-insensitively. Normally each name is a topic of its own, whether it exists or not.
-Two cases need the list of all nodes or services, which is then subscribed like any other topic:
+Only a name that looks like a node ID needs the list of all nodes, which is then subscribed like any other topic.
 
-- The name looks like a node ID.
-- The server runs version 0.2, which has no one-shot reads, so each random name would become a subscription.
-
-If the list lacks the name, the result is an empty view with the index of the list. A topic's *visible set* names what its reader's token
-may see; the list is read with the same one.
+If the list lacks the ID, the result is an empty view with the index of the list. A topic's *visible set* names what its reader's token may
+see; the list is read with the same one.
 """
 
 import re
 from typing import Final
 
 from rostra.common.model.catalog import Node
-from rostra.common.model.topics import MAX_NAME, NAMED, NO_NAME, NODES, SERVICES, Topic, TopicKind, for_older_server, node_key
+from rostra.common.model.topics import MAX_NAME, NAMED, NO_NAME, NODES, Topic, TopicKind, node_key
 from rostra.views.subscriptions.subscription import TopicSubscription
 from rostra.views.subscriptions.table import Subscriptions
-from rostra.views.view import View, name_bytes
+from rostra.views.view import View
 
 MAX_ABSENT: Final = 1024
 """Maximum number of empty views for each list. When it is reached, all are dropped."""
@@ -39,10 +36,8 @@ class TopicResolver:
 
     def one_shot_topic(self, topic: Topic) -> Topic | None:
         """Returns the normalized topic for a one-shot read of a service or node. Returns None for other topics, and if the name must be
-        looked up in a list."""
-        if topic.kind not in NAMED or not self._subscriptions.supports_one_shot_reads:
-            return None
-        if topic.kind is TopicKind.NODE and _UUID.fullmatch(topic.name):
+        looked up in the list of nodes."""
+        if topic.kind not in NAMED or (topic.kind is TopicKind.NODE and is_node_id(topic.name)):
             return None
         # A name that cannot be sent is replaced by ``NO_NAME``, which never exists.
         name = topic.name.lower() if _can_be_sent(topic.name) else NO_NAME
@@ -50,25 +45,15 @@ class TopicResolver:
 
     def find(self, topic: Topic, now: float) -> ResolvedTopic:
         """Returns the view for a topic."""
-        known: Topic | None = topic if self._subscriptions.supports_one_shot_reads else for_older_server(topic)
         if (name := self.one_shot_topic(topic)) is not None:
-            known = name
-        elif (own := self._subscriptions.get(topic, now)) is not None and own.loaded:
-            pass
-        elif topic.kind is TopicKind.SERVICE:
-            names = self._list(SERVICES, topic, now)
-            known = _known_service(names.view, topic)
-        elif topic.kind is TopicKind.NODE:
-            names = self._list(NODES, topic, now)
-            known = _known_node(names.view, topic)
-        if known is None:
-            return self._absent_from(names).view(topic), names
-        subscription = self._subscriptions.get_or_add(known, now)
+            topic = name
+        elif topic.kind is TopicKind.NODE and not ((own := self._subscriptions.get(topic, now)) is not None and own.loaded):
+            nodes = self._subscriptions.get_or_add(Topic(NODES.kind, "", topic.visible_set), now)
+            if not (node_name := _node_name(nodes.view, topic.name)):
+                return self._absent_from(nodes).view(topic), nodes
+            topic = Topic(TopicKind.NODE, node_name, topic.visible_set)
+        subscription = self._subscriptions.get_or_add(topic, now)
         return subscription.view, subscription
-
-    def _list(self, names: Topic, topic: Topic, now: float) -> TopicSubscription:
-        """Returns the list that decides whether the reader of the topic may know its name."""
-        return self._subscriptions.get_or_add(Topic(names.kind, "", topic.visible_set), now)
 
     def _absent_from(self, names: TopicSubscription) -> _EmptyViews:
         absent = self._absent.get(names)
@@ -88,28 +73,12 @@ def _can_be_sent(name: str) -> bool:
     return 0 < len(name) <= MAX_NAME and (name.isascii() or name.encode(errors="ignore").decode() == name)
 
 
-def _known_service(services: View, topic: Topic) -> Topic | None:
-    """Returns the topic with the list's spelling of the name. Several spellings are one topic; the requested one is preferred."""
-    if topic.name in services:
-        return topic
-    name = services.memo("names by lower case", lambda: {entry.key.lower(): entry.key for entry in services.entries()}).get(
-        topic.name.lower()
-    )
-    return Topic(TopicKind.SERVICE, name, topic.visible_set) if name is not None else None
-
-
-def _known_node(nodes: View, topic: Topic) -> Topic | None:
-    """Returns the topic with the list's spelling of the name."""
-    entry = nodes.get(node_key(topic.name))
+def _node_name(nodes: View, name_or_id: str) -> str:
+    """Returns the list's spelling of the name of the node with this name or ID; empty if there is none."""
+    entry = nodes.get(node_key(name_or_id))
     if entry is not None and isinstance(entry.value, Node):
-        name = entry.value.name
-    elif _UUID.fullmatch(topic.name):
-        name = nodes.memo("names by ID", lambda: _names_by_id(nodes)).get(topic.name.lower(), "")
-    else:
-        return None
-    if name == topic.name:
-        return topic
-    return Topic(TopicKind.NODE, name, topic.visible_set) if name else None
+        return entry.value.name
+    return nodes.memo("names by ID", lambda: _names_by_id(nodes)).get(name_or_id.lower(), "")
 
 
 def _names_by_id(nodes: View) -> dict[str, str]:
@@ -117,7 +86,7 @@ def _names_by_id(nodes: View) -> dict[str, str]:
 
 
 class _EmptyViews:
-    """Empty views for names that are not in a list. They are valid until the list changes."""
+    """Empty views for node IDs that are not in a list of nodes. They are valid until the list changes."""
 
     def __init__(self, source: TopicSubscription) -> None:
         self.list = source
@@ -132,10 +101,7 @@ class _EmptyViews:
             self._as_of = as_of
         view = self._views.get(topic)
         if view is None:
-            view = View(topic)
+            view = self._views[topic] = View(topic)
             view.load(*as_of, ())
-            # The views of long names are not cached, because of their memory.
-            if not name_bytes(topic):
-                self._views[topic] = view
         view.hides = self.list.view.hides  # a hidden name looks like one that does not exist
         return view

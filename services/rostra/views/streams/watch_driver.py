@@ -31,7 +31,7 @@ from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.log_position import Relation
 from rostra.common.model.servers import Datacenter
-from rostra.common.model.topics import NAMED, Topic
+from rostra.common.model.topics import NAMED
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, WatchProgress, WatchStream
 from rostra.common.role_clients.messages import (
     REPORT_S,
@@ -127,12 +127,10 @@ class WatchDriver:
         """Called with each new stream after the server has introduced itself (Hello). Raises if the stream must not be used."""
         self.on_open: Callable[[WatchStream], None] = lambda stream: None
         """Called before a stream is used."""
-        self.on_datacenters: Callable[[Sequence[Datacenter] | None], None] = lambda datacenters: None
+        self.on_datacenters: Callable[[Sequence[Datacenter]], None] = lambda datacenters: None
         """Called at each report."""
         self.check_cluster: Callable[[Upstream, str], None] = lambda upstream, cluster_id: None
         """Raises if a stream to this cluster must not be used. Called when the stream opens, and at each report."""
-        self._loading: Topic | None = None
-        """The last topic that came in several parts since a barrier was reached. Only a server of version 0.2 waits for it."""
         self._contact = Contact()
         self._clock_check = ClockCheck(CLIENT_GRACE_S)
         """Compares this machine's wall clock with the server's."""
@@ -238,10 +236,10 @@ class WatchDriver:
         return None if self._hint is None else self._hint.mark(read_scope(self.subscriptions.cluster_id, self._contact.consensus_process))
 
     @property
-    def supports_fresh_one_shot_reads(self) -> bool:
+    def can_read_fresh_without_barrier(self) -> bool:
         """Whether a one-shot read can be fresh without a separate barrier. That needs a healthy server: only barriers wait for a leader,
         and detect a log that was rolled back."""
-        if not self.subscriptions.fresh_responses or self._stream is None or self.subscriptions.history.unconfirmed_index:
+        if self._stream is None or self.subscriptions.history.unconfirmed_index:
             return False
         return self._contact.known_leader and not (self._contact.barrier_problem or self.barriers.leaderless or self.tokens.renewing)
 
@@ -317,8 +315,6 @@ class WatchDriver:
             return NotServed(self._contact.barrier_problem)
         if not self._contact.known_leader:
             return NoLeader()
-        if self._loading is not None:  # omits the topic's name, which the request's token may not be allowed to see
-            return NotServed(f"this agent is still receiving a large watched topic ({self._loading.kind.name.lower()}) from its server")
         return NotServed("the leader did not respond in time")
 
     async def run(self) -> None:
@@ -388,16 +384,8 @@ class WatchDriver:
         # ``OTHER`` means that the last log position that this process has seen belongs to a different log than the server's.
         if not is_same_cluster or stream.relation is Relation.OTHER:
             self._drop_views(upstream.address, was_rolled_back=is_same_cluster)
-        self.subscriptions.fresh_responses = stream.fresh_responses
-        self.subscriptions.supports_address_topics = stream.finds_addresses
-        self.subscriptions.marks_merged_deltas = stream.marks_merged_deltas
-        self.subscriptions.open(stream.cluster_id, stream.relation, has_change_notices=stream.notifies_changes)
-        # A server that accepts several requests in one message also supports one-shot reads.
-        self.subscriptions.supports_one_shot_reads = stream.batches
-        self.tokens.open(as_topics=not stream.watches_tokens)
-        if not stream.batches:
-            self.subscriptions.release_unsupported()
-            self.flush_pending()
+        self.subscriptions.open(stream.cluster_id, stream.relation)
+        self.tokens.open()
         self._stream, self._requested_report_interval_ms = stream, 0
         self._to_send.set()
 
@@ -412,7 +400,7 @@ class WatchDriver:
         self.on_log_replaced()
 
     def _close(self) -> None:
-        self._stream, self._loading = None, None
+        self._stream = None
         self._sent_mark = self._reusable = None
         self._receipts.clear()
         self._progress.clear()
@@ -526,9 +514,7 @@ class WatchDriver:
                 if event.receipt:
                     self._receipts.append(Receipt(event.receipt))
                     self._to_send.set()
-                if event.more and not self.subscriptions.supports_one_shot_reads:
-                    self._loading = self.subscriptions.topic_of(event.subscription)
-                elif not (event.more or event.once):
+                if not (event.more or event.once):
                     metrics.TOPICS_CAME_LIVE.labels("snapshot").inc()
                 self._on_live(self.subscriptions.snapshot(event))
             case Resumed():
@@ -585,7 +571,7 @@ class WatchDriver:
             self._drop_views(self.upstream, was_rolled_back=True)
             raise Resync("the server's Raft log is older than the cached data")
         if response.number != UNSOLICITED:
-            self.subscriptions.history.unconfirmed_index = 0  # the server has caught up, even if it sends no log positions
+            self.subscriptions.history.unconfirmed_index = 0  # the server has caught up; an in-process barrier brings no log position
         waiting = self.barriers.depth
         reached = self.barriers.on_response(response.number, response.index)
         self._mark_fresh(response.index)
@@ -595,7 +581,6 @@ class WatchDriver:
                 self._reusable = None if self._sent_mark is None else (self._sent_mark, barrier)
             self._returning.note_completed(waiting - self.barriers.depth)
             self.failover_driver.causes.clear()
-            self._loading = None
             for future in futures:
                 if not future.done():
                     future.set_result(barrier)

@@ -18,7 +18,6 @@ from rostra.common.loop.deadlines import Deadlines
 from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.commands import EncodedCommand
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, NumberedWrite, WriteStream
-from rostra.common.role_clients.messages import WriteResult
 from rostra.common.rpc.caller import CLIENT, TOKEN
 from rostra.common.tracing.steps import STEP
 from rostra.errors import NoLeader, NotReady, RostraError, Unavailable
@@ -134,13 +133,8 @@ class WriteDriver:
     async def _send(self, stream: WriteStream) -> None:
         while True:
             while batch := self._next_batch():
-                if refusal := stream.unsupported_error(batch[0].write):  # a large write is alone in its batch
-                    decided = self._writes.on_result(WriteResult(batch[0].sequence, 0, refusal))
-                    assert isinstance(decided, FinalResult), "the refusal is final"
-                    _resolve(decided)
-                else:
-                    await stream.send(batch)
-                    await self._wait_for_larger_batch()
+                await stream.send(batch)
+                await self._wait_for_larger_batch()
             self._to_send.clear()
             await self._to_send.wait()
             await self._wait_for_larger_batch()

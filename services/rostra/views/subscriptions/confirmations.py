@@ -15,9 +15,6 @@ from weakref import WeakValueDictionary
 from rostra.common.role_clients.messages import Keep, KeptNotice
 from rostra.views.subscriptions.subscription import TopicSubscription
 
-RECENT_S: Final = 5.0
-"""For older servers, which send no change notices: a response is valid if it was confirmed at most this long before the server's last
-message."""
 MAX_IN_FLIGHT: Final = 128
 """Maximum number of confirmation requests without a response. Reads wait behind no more than these."""
 
@@ -30,8 +27,6 @@ class Confirmations:
     """
 
     def __init__(self) -> None:
-        self.has_change_notices = False
-        """Whether the last server sends change notices."""
         self.heard_at = 0.0
         """When a server that does not lag behind this process last sent something."""
         self._round = 1
@@ -42,13 +37,13 @@ class Confirmations:
         """The marks whose confirmation must still be requested. The newest is sent first."""
         self._in_flight: set[int] = set()
 
-    def start_round(self, cached: Iterable[TopicSubscription], *, has_change_notices: bool) -> None:
+    def start_round(self, cached: Iterable[TopicSubscription]) -> None:
         """Invalidates all confirmations, and requests new ones. The last responses in ``cached`` are confirmed first."""
         self._due.clear()
-        had_change_notices, last_round = self.has_change_notices, self._round
-        self.has_change_notices, self._is_open, self._round = has_change_notices, True, last_round + 1
+        last_round = self._round
+        self._is_open, self._round = True, last_round + 1
         for each in cached:
-            if had_change_notices and each.confirmed_round == last_round and each.cached_at is not None:
+            if each.confirmed_round == last_round and each.cached_at is not None:
                 each.cached_at = max(each.cached_at, self.heard_at)
             self.request(each)
 
@@ -59,11 +54,11 @@ class Confirmations:
         self._in_flight.clear()
 
     def mark_of(self, subscription: TopicSubscription) -> int:
-        """Returns the mark of a response, and assigns one if necessary. Returns 0 if the server sends no change notices."""
-        if self.has_change_notices and not subscription.mark:
+        """Returns the mark of a response, and assigns one if necessary."""
+        if not subscription.mark:
             subscription.mark = next(self._marks)
             self._by_mark[subscription.mark] = subscription
-        return subscription.mark if self.has_change_notices else 0
+        return subscription.mark
 
     def confirm(self, subscription: TopicSubscription) -> None:
         """Records that the view is up to date, and that the server will report its next change."""
@@ -77,7 +72,7 @@ class Confirmations:
 
     def request(self, subscription: TopicSubscription) -> None:
         """Queues a confirmation request for a cached response. An empty response is never served, and needs no confirmation."""
-        if self._is_open and self.has_change_notices and subscription.cached_at is not None and len(subscription.view):
+        if self._is_open and subscription.cached_at is not None and len(subscription.view):
             self._due[self.mark_of(subscription)] = None
 
     @property
@@ -110,8 +105,6 @@ class Confirmations:
 
     def valid_at(self, cached: TopicSubscription) -> float | None:
         """Returns the last time at which a cached response was known to be correct, or None if it must not be served."""
-        if cached.cached_at is None or cached.view.index < cached.changed_index:
+        if cached.cached_at is None or cached.view.index < cached.changed_index or cached.confirmed_round != self._round:
             return None
-        if self.has_change_notices:
-            return max(cached.cached_at, self.heard_at) if cached.confirmed_round == self._round else None
-        return cached.cached_at if cached.cached_at >= self.heard_at - RECENT_S else None
+        return max(cached.cached_at, self.heard_at)

@@ -23,7 +23,7 @@ from typing import Final
 
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.log_position import FollowedLog, LogPosition, Relation
-from rostra.common.model.topics import KEYS_AND_SESSIONS, NAMED, NODES, SERVICES, Entry, Topic, TopicKind, for_older_server, weight
+from rostra.common.model.topics import NAMED, NODES, SERVICES, Entry, Topic, TopicKind, weight
 from rostra.common.role_clients.messages import ALL_MARKS, Delta, Ended, KeptNotice, Resumed, SnapshotPart, Subscribe, Unsubscribe
 from rostra.errors import Busy, PermissionDenied, Resync, UnknownToken
 from rostra.views.barriers import Barrier
@@ -89,14 +89,6 @@ class Subscriptions:
         self._outbox = Outbox(self.history, self._subscribe)
         self.changes = 0
         """Grows with every change of a view, and with every view that is added or released."""
-        self.supports_one_shot_reads = True
-        """Whether the last server supports one-shot reads. A server of version 0.2 treats each as a subscription."""
-        self.fresh_responses = False
-        """Whether a one-shot read to the last server can carry its consistency."""
-        self.supports_address_topics = True
-        """Whether the last server has a topic for each address. Servers up to version 0.6 have none."""
-        self.marks_merged_deltas = True
-        """Whether the last server says when a delta omits overwritten values. Servers up to version 0.7 do not."""
 
     def __len__(self) -> int:
         return len(self._topics)
@@ -229,7 +221,7 @@ class Subscriptions:
     def live_count(self) -> int:
         return sum(subscription.live_seq is not None for subscription in self._topics.values())
 
-    def open(self, cluster_id: str, relation: Relation = Relation.SAME, *, has_change_notices: bool = False) -> None:
+    def open(self, cluster_id: str, relation: Relation = Relation.SAME) -> None:
         """Starts a stream, and subscribes to every topic, the lists first. A topic is resumed if its view comes from the server's log.
 
         ``relation`` says how the server's log relates to the last log position that this process has seen: the log has that entry
@@ -244,30 +236,14 @@ class Subscriptions:
             raise Resync("the server is behind the cached data, so it cannot be used to reload that data")
         elif relation is Relation.AHEAD:
             self._forget_cached(self.history.name)
-        if not self.supports_address_topics:
-            self._forget_addresses()
         self.history.on_stream_opened()
-        self.confirmations.start_round((*self._cache, *self._topics.values()), has_change_notices=has_change_notices)
+        self.confirmations.start_round((*self._cache, *self._topics.values()))
         self._opened_seq, self.cluster_id = next(self._sequence), cluster_id
         lists = [each for each in map(self._topics.get, (NODES, SERVICES)) if each is not None]
         for subscription in (*lists, *self._topics.values()):
             if subscription.number == 0:
                 self._request(subscription, once=subscription.is_one_shot)
         self._resuming_lists.update(each for each in lists if each.loaded)
-
-    def _forget_addresses(self) -> None:
-        """Drops all responses about addresses. An older server would close the stream if it had to confirm one."""
-        self.changes += 1
-        for subscription in (*self._topics.values(), *self._cache):
-            if subscription.topic.kind is TopicKind.ADDRESS:
-                subscription.invalidate()
-                self._cache.pop(subscription.topic)
-
-    def release_unsupported(self) -> None:
-        """Releases the topics that a server of version 0.2 does not know. Their readers then use broader topics instead."""
-        for subscription in [each for each in self._topics.values() if for_older_server(each.topic) is not each.topic]:
-            self._withdraw(subscription)
-            self.to_wake.append(subscription)
 
     def size(self, *, of_keys: bool) -> int:
         """Returns the approximate memory in bytes of the views of keys and sessions, or of all others. Cached responses do not count."""
@@ -308,11 +284,6 @@ class Subscriptions:
     def key_queue_progress(self) -> int:
         """A counter that increases while the queue of key and session subscriptions makes progress."""
         return self._outbox.keys_completed
-
-    def topic_of(self, number: int) -> Topic | None:
-        """Returns the topic with that number on the stream, or None."""
-        subscription = self._by_number.get(number)
-        return None if subscription is None else subscription.topic
 
     def take(self) -> Subscribe | Unsubscribe | None:
         """Returns the next request to send, or None."""
@@ -467,7 +438,7 @@ class Subscriptions:
         """Handles a notice in which the server confirms or invalidates cached responses. Its ``mark`` is the number of one response;
         ``ALL_MARKS`` invalidates all confirmations."""
         if notice.mark == ALL_MARKS:
-            self.confirmations.start_round((*self._cache, *self._topics.values()), has_change_notices=True)
+            self.confirmations.start_round((*self._cache, *self._topics.values()))
             return
         refused = self.confirmations.on_notice(notice)
         if refused is not None and refused.topic.kind is TopicKind.ADDRESS and refused.topic not in self._topics:
@@ -530,7 +501,7 @@ class Subscriptions:
         subscription.may_share, subscription.sent_to_lagging_server = True, once and self.history.unconfirmed_index > 0
         limit = 0 if subscription.loaded else self._evictor.view_bytes
         # A lagging server gets only stale one-shot reads, because only a barrier reveals whether its log was rolled back.
-        if not (once and self.fresh_responses) or subscription.sent_to_lagging_server:
+        if not once or subscription.sent_to_lagging_server:
             subscription.consistency = Consistency.STALE
         return Subscribe(
             subscription.number,
@@ -601,11 +572,8 @@ class Subscriptions:
         self._outbox.postpone(subscription)
 
     def _is_unread(self, subscription: TopicSubscription) -> bool:
-        """Whether a topic has not been used lately, and nothing depends on it. With a server of version 0.2, all name lookups depend on the
-        lists, so only keys and sessions qualify."""
-        if subscription.pins or self.clock() - subscription.last_used < UNREAD_S:
-            return False
-        return self.supports_one_shot_reads or subscription.topic.kind in KEYS_AND_SESSIONS
+        """Whether a topic has not been used lately, and nothing depends on it."""
+        return not subscription.pins and self.clock() - subscription.last_used >= UNREAD_S
 
     def _refuse(self, subscription: TopicSubscription, error: Busy) -> None:
         self._evictor.record_refusal(subscription.topic, error, self.clock())

@@ -33,7 +33,7 @@ from .site import SECRETS, Site
 WEB = Ask("instances", "web", ignores_case=True)
 STALE = {"consistency": CONSISTENCY_STALE}
 AGENT_KINDS = ("server", "client", "tight")
-"""An agent without room for views forwards its calls, like one of version 0.6."""
+"""An agent without room for views forwards its calls."""
 
 
 @pytest.mark.ci

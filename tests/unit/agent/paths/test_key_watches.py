@@ -216,14 +216,3 @@ async def test_a_watch_ends_without_a_server(tmp_path):
         await call.read()
         port.agent.tap.is_cut = True
         assert await status(asyncio.wait_for(call.read(), HOLD_S + 4)) is grpc.StatusCode.UNAVAILABLE
-
-
-@in_virtual_time
-async def test_an_older_server_continues_the_watch(tmp_path):
-    async with port_at(tmp_path, "client") as (site, port):
-        reading = await pending(collect(watch(port, "management")))
-        port.agent.hub._subscriptions.marks_merged_deltas = False
-        for value in (b"1", b"2"):
-            put(site, value)
-            await asyncio.sleep(2)
-        assert (values((await reading)[1:]), port.forwarded) == ([b"1", b"2"], 1)

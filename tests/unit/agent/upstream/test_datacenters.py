@@ -1,30 +1,26 @@
-"""How a process learns of other datacenters: from its Watch stream, or by polling a server that sends no lists."""
+"""How a process learns of other datacenters: from its Watch stream."""
 
 import asyncio
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import asynccontextmanager
 from typing import Any, cast
 
-from rostra.agent.upstream.datacenters import POLL_INTERVAL_S, DatacenterViews
+from rostra.agent.upstream.datacenters import DatacenterViews
 from rostra.common.model.servers import Datacenter
-from rostra.errors import NoServers
-from rostra.views.streams.activity import IS_BACKGROUND
 from tests.support.virtual_time import in_virtual_time
 
 OWN, FAR, NEW = Datacenter("dc1"), Datacenter("Far", ("10.0.0.2:8300",)), Datacenter("new", ("10.0.0.3:8300",))
 
 
 class Catalogs:
-    """``calls`` has, for each call, whether it was made in the background. Without ``known``, no server answers."""
+    """Counts its calls."""
 
     def __init__(self) -> None:
         self.known: Sequence[Datacenter] = ()
-        self.calls: list[bool] = []
+        self.calls = 0
 
     async def list_datacenters(self) -> Sequence[Datacenter]:
-        self.calls.append(IS_BACKGROUND.get())
-        if not self.known:
-            raise NoServers(())
+        self.calls += 1
         return self.known
 
 
@@ -44,24 +40,9 @@ async def test_lists_of_the_stream_need_no_call_and_an_unknown_list_changes_noth
         views.update([OWN, FAR])
         views.update([])
         await asyncio.sleep(60)
-        assert (views.servers("far"), views.knows("dc1"), catalogs.calls) == (FAR.servers, False, [])
+        assert (views.servers("far"), views.knows("dc1"), catalogs.calls) == (FAR.servers, False, 0)
         views.update([OWN])
         assert not views.knows("far")
-
-
-@in_virtual_time
-async def test_only_an_older_server_is_polled_and_that_in_the_background() -> None:
-    async with running() as (views, catalogs):
-        views.update([OWN, FAR])
-        views.update(None)
-        await asyncio.sleep(POLL_INTERVAL_S / 2)
-        assert views.knows("far"), "the last list stays while no server answers"
-        catalogs.known = [OWN, NEW]
-        await asyncio.sleep(POLL_INTERVAL_S)
-        assert (views.knows("far"), views.knows("new")) == (False, True)
-        views.update([OWN])
-        await asyncio.sleep(60)
-        assert catalogs.calls == [True, True]
 
 
 @in_virtual_time

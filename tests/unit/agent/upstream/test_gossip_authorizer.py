@@ -32,6 +32,7 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
 
 
 def judge_of(*servers: Handlers) -> GossipAuthorizer:
+    """The judge of an agent without the ``acl`` block."""
     upstreams = FixedUpstreams([Upstream("here", InProcessChannel(each)) for each in servers])
     return GossipAuthorizer(Servers(upstreams, cast(Any, Views()), 60.0, random.Random(1)))
 

@@ -138,13 +138,13 @@ async def test_servers_of_another_cluster_are_left_out_and_a_hello_counts_more_t
     starting.check_cluster("a")
 
 
-async def test_among_older_servers_a_process_keeps_to_its_cluster_while_a_server_of_it_is_alive(world: World) -> None:
-    await world.send(Members([CLIENT, server(1), server(2)], settled=True))
+async def test_a_process_without_a_cluster_tag_keeps_to_its_cluster_while_a_server_of_it_is_alive(world: World) -> None:
+    await world.send(Members([CLIENT, of_cluster(server(1), "a"), of_cluster(server(2), "b")], settled=True))
     own, stranger = world.servers.candidates()
     own.check_cluster("a")
     with pytest.raises(NotServed):
         stranger.check_cluster("b")
-    await world.send(change(server(1, FAILED)))
+    await world.send(change(of_cluster(server(1, FAILED), "a")))
     stranger.check_cluster("b")
 
 

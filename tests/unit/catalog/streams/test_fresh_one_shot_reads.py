@@ -44,15 +44,13 @@ def hold_rounds(server, monkeypatch):
 @pytest.mark.ci
 @pytest.mark.parametrize("consistency", FRESH)
 @pytest.mark.parametrize("by", ["ask", "read"])
-@pytest.mark.parametrize(("is_older", "wanted"), [(False, ["subscribe"]), (True, ["barrier", "subscribe"])])
 @in_virtual_time
-async def test_only_an_older_server_needs_a_barrier(monkeypatch, consistency, by, is_older, wanted):
+async def test_a_fresh_read_needs_no_barrier(monkeypatch, consistency, by):
     async with catalogs() as both, agent_at(both, "client") as agent:
-        agent.hub._subscriptions.fresh_responses &= not is_older
         monkeypatch.setattr(WatchStream, "local_barrier_index", lambda *_: 0)
         sent = record_requests(agent, monkeypatch)
         reading = await (ask(agent, consistency) if by == "ask" else agent.reader.read((WEB,), consistency))
-        assert (nodes(reading), reading.consistency, sent) == (["a"], consistency, wanted)
+        assert (nodes(reading), reading.consistency, sent) == (["a"], consistency, ["subscribe"])
 
 
 @pytest.mark.parametrize("wait_s", [0.01, pytest.param(0.4, marks=pytest.mark.ci)], ids=["prompt", "late"])

@@ -15,7 +15,7 @@ from rostra.common.model.catalog import Service
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.keys import Transaction
 from rostra.common.model.topics import ANY_CHECKS, NODES, Topic, TopicKind, key_names_topic, key_topic, keys_topic
-from rostra.common.role_clients.catalog_stream import CatalogStreamClient, WatchStream
+from rostra.common.role_clients.catalog_stream import CatalogStreamClient
 from rostra.common.role_clients.messages import BarrierRequest, BarrierResponse, SnapshotPart, Subscribe, Unsubscribe
 from rostra.errors import STILL_RECEIVING, Busy, NoLeader
 from rostra.views.access.callers import DownPolicy
@@ -93,25 +93,6 @@ async def test_narrow_topics_show_only_what_the_token_may_see(guarded: World, ad
     ):
         secret = await token(guarded, rules)
         assert [keys(await read_as(hub, secret, topic)) for topic in topics] == expected
-
-
-@pytest.mark.ci
-async def test_an_older_server_is_asked_for_the_larger_topic(leader: World, add_hub: AddHub, monkeypatch: pytest.MonkeyPatch) -> None:
-    await leader.role.writes.write(op("set", b"app/x"))
-    hub, names = add_hub(leader), key_names_topic(b"", b"/")
-    view = await read(hub, names)
-    woken, accept = watch(hub, names, view.index), WatchStream._accept
-
-    def of_older_server(stream: WatchStream, welcome: Any) -> None:
-        accept(stream, welcome)
-        stream.batches = False
-
-    monkeypatch.setattr(WatchStream, "_accept", of_older_server)
-    leader.role.stream_servicer.close_watches(Busy("restart"))
-    await until(lambda: hub.stats()["views"]["reconnects"] == "1")
-    await leader.role.writes.write(op("set", b"app/y"))
-    assert keys((await woken).views[0]) == ["app/x", "app/y"]
-    assert (await read(hub, names)).topic == keys_topic(b"")
 
 
 @pytest.mark.ci

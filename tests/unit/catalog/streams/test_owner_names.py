@@ -99,7 +99,7 @@ async def test_a_cached_list_without_watchers_follows_a_renamed_service(world):
                 assert bool((await world.client.list_checks()).value) == (command is WITH_CHECK)
 
 
-def test_a_rename_leaves_the_index_of_checks_as_older_servers_do():
+def test_a_rename_leaves_the_index_of_checks_unchanged():
     book = Book()
     book.ok(WITH_CHECK)
     assert ANY_CHECKS not in book.do(RENAME).touched

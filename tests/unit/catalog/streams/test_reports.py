@@ -89,18 +89,18 @@ async def test_a_pace_and_its_answer_travel_on_the_stream(world: World, monkeypa
                 pass
 
 
-async def test_an_agent_of_version_0_2_gets_every_report_beside_idle_ones(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_plain_client_gets_every_report_beside_idle_ones(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its opening has only a Hello, and it never sends a pace."""
     monkeypatch.setattr(module, "IDLE_REPORTS_PER_S", 1)
     monkeypatch.setattr(world.role.stream_servicer, "send_due_reports", lambda: None)  # the role's own report would replace an unsent one
     reports = world.role.stream_servicer.reports
     (_, rare), *_ = (listening(reports, 10_000) for _ in range(9))
-    hello = make_hello(IDENTITY, "gateway")
-    async with BidiStream[WatchRequest, WatchResponse](CatalogStreamServiceStub(world.channel).Watch, WatchRequest(hello=hello)) as older:
-        heard = [await older.read()]
+    hello = make_hello(IDENTITY, "client")
+    async with BidiStream[WatchRequest, WatchResponse](CatalogStreamServiceStub(world.channel).Watch, WatchRequest(hello=hello)) as plain:
+        heard = [await plain.read()]
         for second in range(1, 6):
             reports.report_due(Contact(leader=f"report {second}"), asyncio.get_running_loop().time() + second)
             while heard[-1].contact.leader != f"report {second}":
-                heard.append(await older.read())
+                heard.append(await plain.read())
     assert {(message.WhichOneof("content"), message.contact.next_within_ms) for message in heard} == {("contact", 0)}
     assert rare[-1].next_within_ms == 9000

@@ -5,15 +5,10 @@ import asyncio
 import pytest
 
 from rostra.catalog.store.topic_walks import ENTRY_BATCH_SIZE
-from rostra.catalog.streams import servicer
 from rostra.common.model.catalog import Deregistration, Node, Registration, Service
-from rostra.common.model.topics import TopicKind
-from rostra.common.role_clients.catalog_stream import WatchStream
 from rostra.dns.core.answer import Answer
-from rostra.dns.core.node_answers import MAX_REVERSE_SERVICES
 from rostra.dns.core.records import name_record
 from rostra.dns.core.wire import Rcode, RRType, pack_name
-from rostra.errors import BadRequest
 from tests.support.virtual_time import in_virtual_time
 
 from .dns_agent import hide
@@ -26,7 +21,7 @@ def instance(name, address=ADDRESS, *, node="a", service_id=""):
     return Registration(Node(node, "10.0.0.1"), service=Service(service_id or name, name, address=address))
 
 
-MANY = [instance(f"s{number}", f"10.8.{number // 100}.{number % 100}") for number in range(MAX_REVERSE_SERVICES + 1)]
+MANY = [instance(f"s{number}", f"10.8.{number // 100}.{number % 100}") for number in range(257)]
 
 
 class Recursor:
@@ -105,39 +100,3 @@ async def test_in_an_outage_unchanged_and_external_addresses_resolve_and_none_is
             await client.reconnect()
         await client.cut()
         assert [await client.reverse(each) for each in addresses] == ["db.service", "example.", "SERVFAIL", "SERVFAIL"]
-
-
-def downgrade(monkeypatch):
-    """Makes the next stream one to a server of version 0.6."""
-    accept, topic_of = WatchStream._accept, servicer.topic_of
-
-    def older_accept(stream, message):
-        accept(stream, message)
-        stream.finds_addresses = False
-
-    def older_topic_of(message):
-        if message.kind == TopicKind.ADDRESS:
-            raise BadRequest("topic.kind 14 is not supported by this version", field="topic.kind")
-        return topic_of(message)
-
-    monkeypatch.setattr(WatchStream, "_accept", older_accept)
-    monkeypatch.setattr(servicer, "topic_of", older_topic_of)
-
-
-@pytest.mark.ci
-@pytest.mark.parametrize("lookups", [1, 3])
-@in_virtual_time
-async def test_an_older_server_is_searched_and_too_many_services_are_an_error(monkeypatch, lookups):
-    async with dns_client() as client:
-        await client.write(instance("db"))
-        for _ in range(lookups):
-            assert await client.reverse(ADDRESS) == "db.service"
-        downgrade(monkeypatch)
-        await client.reconnect()
-        assert client.hub.stats()["views"]["reconnects"] == "1"
-        assert [await client.reverse(each) for each in (ADDRESS, "10.9.9.8")] == ["db.service", "REFUSED"]
-        await client.write(*MANY)
-        assert await client.reverse(ADDRESS) == "SERVFAIL"
-        monkeypatch.undo()
-        await client.reconnect()
-        assert await client.reverse(ADDRESS) == "db.service"

@@ -39,10 +39,8 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
     await stop(world.task)
 
 
-@pytest.fixture(params=["messages", "topics of version 0.2"])
-async def hub(world: World, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Hub]:
-    if request.param != "messages":
-        monkeypatch.setattr(WatchStream, "watches_tokens", property(lambda _: False, lambda _, value: None), raising=False)
+@pytest.fixture
+async def hub(world: World) -> AsyncIterator[Hub]:
     hub = Hub(FixedUpstreams([Upstream("here", world.channel)]), IDENTITY, down_policy=DownPolicy.KEEP, hold_s=60.0)
     task = asyncio.create_task(hub.run())
     await hub.barrier(Consistency.DEFAULT)

@@ -189,7 +189,7 @@ def test_a_large_snapshot_holds_up_neither_deltas_nor_barriers() -> None:
     assert watcher.log == ["delta", "reached", "part"]
 
 
-def test_for_an_older_watcher_a_barrier_waits_for_a_live_topic_that_fell_behind_the_ring() -> None:
+def test_without_prompt_barriers_a_barrier_waits_for_a_live_topic_that_fell_behind_the_ring() -> None:
     topic, watcher = publisher(*map(str, range(300)), ring_deltas=1), Watcher(prompt_barriers=False)
     watcher.session.subscribe(1, topic)
     watcher.drain()

@@ -145,18 +145,16 @@ def test_a_view_that_is_not_here_is_asked_for_by_its_topic() -> None:
     catalog.add(make_instance(catalog.node("n1"), "web"))
     core = Core(DnsSettings(), random.Random(1))
 
-    def lacking(name: str, qtype: str) -> tuple[Topic, ...]:
+    def lacking(name: str, qtype: str) -> Topic:
         outcome = core.respond(dns.message.make_query(name, qtype).to_wire(), Transport.UDP, catalog.get_view)
         assert isinstance(outcome, MissingView), outcome
-        return outcome.topics
+        return outcome.topic
 
-    assert lacking("web.service.consul", "A") == (Topic(TopicKind.SERVICE, "web"),)
-    assert lacking("9.9.9.10.in-addr.arpa", "PTR") == (Topic(TopicKind.ADDRESS, "10.9.9.9"),)
-    core.finds_addresses = lambda: False
-    assert lacking("9.9.9.10.in-addr.arpa", "PTR") == (Topic(TopicKind.SERVICE, "web"),)
+    assert lacking("web.service.consul", "A") == Topic(TopicKind.SERVICE, "web")
+    assert lacking("9.9.9.10.in-addr.arpa", "PTR") == Topic(TopicKind.ADDRESS, "10.9.9.9")
     catalog.ready = False
-    assert lacking("nobody.service.consul", "A") == (Topic(TopicKind.SERVICE, "nobody"),)
-    assert lacking("N1.node.consul", "A") == (Topic(TopicKind.NODE, "n1"),)
+    assert lacking("nobody.service.consul", "A") == Topic(TopicKind.SERVICE, "nobody")
+    assert lacking("N1.node.consul", "A") == Topic(TopicKind.NODE, "n1")
 
 
 def test_what_asks_nothing_gets_nothing() -> None:

@@ -52,7 +52,7 @@ def test_a_known_question_without_its_view_is_not_parsed_again() -> None:
     outcomes: list[Outcome] = []
     assert calls_of(lambda: outcomes.append(core.respond(QUESTION, Transport.UDP, lambda _: None))) < 10
     assert isinstance(outcomes[0], MissingView)
-    assert outcomes[0].topics == (WEB,)
+    assert outcomes[0].topic == WEB
 
 
 def test_a_missing_view_leaves_nothing_for_the_garbage_collector() -> None:

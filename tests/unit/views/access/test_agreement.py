@@ -56,7 +56,7 @@ def test_a_process_follows_its_catalog(own: AccessMode, catalog: AccessMode, is_
     assert (process.callers.is_on, process.callers.refusal, process.drops) == (is_on, "", 0)
 
 
-def test_an_older_catalog_does_not_undo_what_a_newer_one_has_said() -> None:
+def test_a_catalog_that_states_no_mode_does_not_switch_access_control_off() -> None:
     process = Process(OFF, "a", "b")
     process.agreement.adopt_mode(Hello(ON))
     process.agreement.adopt_mode(Hello(UNKNOWN))

@@ -10,7 +10,7 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.model.access import ANONYMOUS_SECRET, ANONYMOUS_TOKEN, Policy, Token, TokenGrants
 from rostra.common.model.topics import NODES, Topic, TopicKind
 from rostra.common.rpc.status import detail_from_error, error_from_detail, grpc_status, http_status
-from rostra.errors import BadRequest, NotServed, PermissionDenied, RostraError
+from rostra.errors import NotServed, PermissionDenied, RostraError
 from rostra.views.access.callers import EVERYBODY, MAX_TOKENS, Callers, DownPolicy
 
 from .known_tokens import KnownTokens
@@ -60,13 +60,6 @@ async def test_a_token_that_no_server_can_check_gets_an_error_that_clients_repea
         assert (http_status(error), grpc_status(error)) == (500, grpc.StatusCode.UNAVAILABLE)
         assert str(error) == "rpc error getting client: no server answers, so the token cannot be checked"
         assert any(text in str(error) for text in NOT_APPLIED_ERRORS)
-
-
-async def test_a_server_without_access_control_grants_nothing() -> None:
-    catalog = catalog_of(TOKENS)
-    catalog.refusal = BadRequest("topic.kind 9 is not supported by this version")
-    with pytest.raises(PermissionDenied, match="does not support access control"):
-        await Callers(catalog, "dc1", DownPolicy.ALLOW).permissions("web")
 
 
 async def test_without_access_control_tokens_share_nothing_and_their_permissions_end_when_it_begins() -> None:

@@ -52,10 +52,10 @@ class Server:
     def no_leader_error(self) -> RostraError:
         return NoLeader()
 
-    def reconnect(self, *, as_topics: bool = False) -> None:
+    def reconnect(self) -> None:
         self.watch.close()
         self.watched.clear()
-        self.watch.open(as_topics=as_topics)
+        self.watch.open()
 
     def listen(self) -> list[str]:
         """Takes all requests. Returns the secrets that are watched then."""
@@ -148,17 +148,14 @@ async def test_a_log_that_was_put_back_is_believed_also_by_a_lookup_in_progress(
 
 async def test_the_least_recently_used_tokens_make_room(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(token_watch, "MIN_TOKENS", 1)
-    monkeypatch.setattr(token_watch, "MAX_AS_TOPICS", 2)
     monkeypatch.setattr(token_watch, "MAX_BYTES", 90_000)
     server = Server()
     for secret in "abcd":
         await server.learn(secret, "x" * 5000)
     server.watch.touch("a")
     assert server.changed == [], "the policy counts once"
-    server.reconnect(as_topics=True)
-    assert (server.changed, server.listen()) == (["b", "c"], ["a", "d"])
-    server.reconnect()
     await server.learn("e", "y" * 5000)
+    assert server.changed == ["b", "c", "d", "a"]
     await server.learn("f", "y" * 5000)
     assert server.listen() == ["e", "f"]
 

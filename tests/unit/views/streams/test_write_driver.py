@@ -28,9 +28,6 @@ class Stream:
         self._results = asyncio.Queue()
         self.receive = self._results.get
 
-    def unsupported_error(self, write):
-        return None
-
     async def send(self, batch):
         self.sizes.append(len(batch))
         self._unanswered += batch

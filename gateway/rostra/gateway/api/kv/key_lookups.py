@@ -1,18 +1,16 @@
 """The lookups for reads of keys and sessions. A ``Lookup`` is a pure function: it names the topics that a response needs, selects rows from
 their views, and joins them into the response. A ``Row`` is a record, the name of its node if it has one, and its encoded form.
-
-A server of version 0.2 sends a larger topic than the requested one (``for_older_server``). Each lookup therefore filters its rows itself.
 """
 
 from collections.abc import Callable, Iterable, Sequence
 
-from rostra.common.model.keys import KeyValue, key_bytes
+from rostra.common.model.keys import KeyValue
 from rostra.common.model.sessions import Session
 from rostra.common.model.topics import SESSIONS_TOPIC, Entry, Topic, TopicKind, key_names_topic, key_topic, keys_topic
 from rostra.gateway.api.kv.session_records import session_json, sessions_response
 from rostra.gateway.http.encoding import join_list
 from rostra.gateway.http.response import Header, HttpResponse
-from rostra.gateway.reads.key_values import cut_name, key_json, key_name, list_body, list_response, raw_body, raw_response
+from rostra.gateway.reads.key_values import key_json, key_name, list_body, list_response, raw_body, raw_response
 from rostra.gateway.reads.lookup import Lookup, Row, Views
 
 
@@ -67,12 +65,9 @@ def key_names(prefix: bytes, separator: bytes) -> Lookup:
     starts with the index of the view, which makes it differ after every change. ``present`` removes that line."""
 
     def rows(views: Views) -> Iterable[Row]:
-        last = None
         for entry in views[0].entries():
-            name = cut_name(key_bytes(entry.key), prefix, separator)
-            if name != last and entry.value is not None:  # the keys are in order, so equal names are neighbours
-                last = name
-                yield Row(entry.value, "", key_name(name))
+            assert isinstance(entry.value, KeyValue)
+            yield Row(entry.value, "", key_name(entry.value.key))
 
     def shape(views: Views, names: list[bytes]) -> bytes:
         """Joins the names. Only the empty prefix returns an empty list; other prefixes without keys get a 404."""
