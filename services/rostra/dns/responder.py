@@ -28,6 +28,7 @@ from msgspec.structs import replace
 from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Entry, Topic, TopicKind
+from rostra.common.rpc.hello import version_note
 from rostra.dns import metrics, question_log
 from rostra.dns.core.answer import Answer, ErrorCode, ExtendedError, Target
 from rostra.dns.core.answers import with_target
@@ -443,10 +444,10 @@ class Responder:
         )
         try:
             reading = await self._reader.read(topics, consistency, timeout_s=timeout_s)
-        except RostraError:
+        except RostraError as error:
             if self.freshness.caught_up:
                 raise
-            raise NotReady("the catalog has not caught up since it started") from None
+            raise NotReady(f"the catalog has not caught up since it started{version_note(error)}") from None
         if consistency is Consistency.STALE and not self.freshness.is_within_max_stale(reading.contact):
             raise NotReady(_TOO_OLD)
         self.freshness.caught_up = True

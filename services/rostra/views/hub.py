@@ -57,6 +57,7 @@ from rostra.common.model.topics import KEYS_AND_SESSIONS, Entry, Topic
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, prepare_write
 from rostra.common.role_clients.messages import IDLE_REPORT_S
 from rostra.common.rpc.caller import CLIENT, TOKEN
+from rostra.common.rpc.hello import version_note
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.telemetry.refusals import Refusals
 from rostra.common.tracing.steps import NO_STEP, STEP
@@ -175,7 +176,7 @@ class Hub:
         agreement = AccessModeCheck(access, f"{role} of node {identity.name}", upstreams, self.callers, self._drop_views)
         self._watch_driver.on_hello, self._watch_driver.on_open = agreement.accept, agreement.adopt_mode
         self._write_driver.on_hello = agreement.check
-        self._waiting_readers = WaitingReaders(self._find_views, lambda: self._watch_driver.barriers.in_flight_since)
+        self._waiting_readers = WaitingReaders(self._find_views, lambda: self._watch_driver.barriers.in_flight_since, self._not_ready_error)
         self.outages = OutageRule(self._is_confirmed, lambda: asyncio.shield(self.barrier(Consistency.DEFAULT)))
         self._one_shot_reads = OneShotReads(self._watch_driver, self._one_shot_result, self._finish_slow_read)
         self._last_write_index = 0
@@ -283,6 +284,14 @@ class Hub:
     def no_leader_error(self) -> RostraError:
         """Returns the error for a request that no catalog has served. It names the cause."""
         return self._watch_driver.no_leader_error()
+
+    def _not_ready_error(self) -> NotReady:
+        """Returns the error for a stale read of data that this process does not have."""
+        return NotReady(f"no catalog has answered yet{version_note(self.no_leader_error())}")
+
+    def is_too_old(self, upstream: Upstream) -> bool:
+        """Whether this catalog was refused for its version."""
+        return upstream.address in self._failover_driver.too_old
 
     def lag(self) -> Lag | None:
         """Returns since when no server has confirmed that the views are up to date, or None if the last confirmation is still valid."""
@@ -719,7 +728,7 @@ class Hub:
                     has_response = True  # from a lagging server, whose response only counts as a cached one
         if (has_response or is_exhausted()) and (reading := self._cached_reading(name)):
             return reading
-        raise NotReady("no catalog has answered yet")
+        raise self._not_ready_error()
 
     def _cached_reading(self, name: Topic) -> Reading | None:
         """Returns the cached response with its age, or None. An empty response is not served, because the name may exist by now."""

@@ -20,6 +20,7 @@ from rostra.common.model.identity import Identity
 from rostra.common.model.topics import Topic
 from rostra.common.role_clients.catalog_stream import WatchStream
 from rostra.common.rpc.caller import TOKEN
+from rostra.common.rpc.hello import version_note
 from rostra.errors import NoPath, PermissionDenied, UnknownToken
 from rostra.views.access.callers import EVERYBODY, Callers, DownPolicy, TokenPermissions, Tokens, TokenUnchecked
 from rostra.views.failover.upstreams import Upstreams
@@ -104,8 +105,8 @@ class LinkCallers(Callers):
         self._require_link_permission(await self._home.callers.permissions(secret))
         try:
             return await self._look_up(secret)
-        except TokenUnchecked, TimeoutError:
-            raise NoPath.of_link(self._name, self._close_reason or "is down") from None
+        except (TokenUnchecked, TimeoutError) as error:
+            raise NoPath.of_link(self._name, self._close_reason or f"is down{version_note(error)}") from None
         except UnknownToken:
             # The server may have seen a change of the token before this process did.
             await asyncio.shield(self._home.barrier(Consistency.DEFAULT))

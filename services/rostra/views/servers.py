@@ -144,6 +144,8 @@ class Servers(ServerChoice):
             catalogs.insert(0, current.upstream)
         if self._views.home is not None:  # this process runs on a server, and a firewall may block all but the catalog in use
             catalogs = [self._views.home.in_use.upstream]
+        if catalogs and not (catalogs := [each for each in catalogs if not self._views.is_too_old(each)]):
+            raise self._views.no_leader_error()
         connection = self._views.connection if len(catalogs) > 1 else None
 
         def call(catalog: Upstream) -> Awaitable[T]:

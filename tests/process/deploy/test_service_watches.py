@@ -1,4 +1,6 @@
-"""Service watches and blocking reads over gRPC between this version and the last release, also across datacenters."""
+"""Reads, watches and writes between this version and the last release, also across datacenters."""
+
+from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 import pytest
@@ -6,6 +8,7 @@ import pytest
 from rostra.v1.catalog_pb2 import ListServiceInstancesRequest, WatchServiceInstancesRequest
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 from tests.process.harness.fleet import AGENTS, Fleet
+from tests.process.harness.http import index_of
 from tests.support.waiting import eventually
 
 from ..long_lists import LIMIT_S
@@ -55,3 +58,16 @@ def test_watches_and_blocking_reads_return_the_list_of_the_catalog(nodes, agent,
             assert len(plain.instances) == count
             assert watched.instances == blocked.result().instances == plain.instances
             assert watched.meta.index == blocked.result().meta.index == plain.meta.index
+
+
+@pytest.mark.parametrize("datacenter", ["new", "old"])
+@pytest.mark.parametrize("agent", ["new-client", "old-client"])
+def test_a_write_is_read_and_wakes_a_blocking_query(nodes, agent, datacenter):
+    api, path = nodes[agent].api, f"/v1/kv/{agent}?dc={datacenter}"
+    assert api.put(f"{path}&flags=1").json() is True
+    first = api.get(path)
+    with ThreadPoolExecutor() as pool:
+        blocked = pool.submit(api.get, f"{path}&index={index_of(first)}", within_s=LIMIT_S)
+        assert api.put(f"{path}&flags=2").json() is True
+        assert [response.json()[0]["Flags"] for response in (first, blocked.result(), api.get(f"{path}&consistent"))] == [1, 2, 2]
+    assert "not using a catalog" not in nodes[agent].output

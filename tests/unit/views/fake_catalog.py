@@ -126,6 +126,8 @@ class FakeCatalog(CatalogStreamServiceServicer):
         self.cluster = cluster
         self.name = name
         self.applied = cluster.index
+        self.release: tuple[int, int] | None = None
+        """If set, it opens a stream as this release does."""
         self.frozen = False
         self.dead = False
         self.cut_off = False
@@ -229,7 +231,10 @@ class FakeCatalog(CatalogStreamServiceServicer):
 
     def hello(self, theirs: common_pb2.Hello) -> common_pb2.Hello:
         """Access control is as the hub has it."""
-        return make_hello(IDENTITY, "catalog", self.cluster.cluster_id, access=AccessMode(theirs.access))
+        hello = make_hello(IDENTITY, "catalog", self.cluster.cluster_id, access=AccessMode(theirs.access))
+        if self.release is not None:
+            hello.protocol_max = 1
+        return hello
 
     async def Watch(self, request_iterator: AsyncIterator[pb.WatchRequest], context: Any) -> AsyncIterator[pb.WatchResponse]:  # noqa: N802
         connection = _Connection(self)
@@ -338,6 +343,11 @@ class _Connection:
                     self.queue.put_nowait(pb.WatchResponse(kept=pb.KeptNotice(mark=message.keep.mark, confirmed=True)))
             case "pace":
                 self.catalog.paces.append(message.pace.longest_ms)
+            case "barrier" if message.barrier.consistency not in common_pb2.Consistency.values():
+                assert self.catalog.release is not None, "only the version of a catalog with protocol 1 is in doubt"
+                error = BadRequest("unknown consistency" if self.catalog.release < (0, 12) else "unknown consistency mode")
+                reached = pb.BarrierReached(barrier=message.barrier.barrier, error=detail_from_error(error))
+                self.queue.put_nowait(pb.WatchResponse(barrier_reached=reached))
             case "barrier":
                 self.catalog.barriers.append(message.barrier)
                 self.start(self._barrier(message.barrier))
@@ -345,6 +355,7 @@ class _Connection:
     def _welcome(self, opening: pb.WatchRequest) -> None:
         self.watch_id = opening.watch_id
         welcome = pb.WatchResponse(hello=self.catalog.hello(opening.hello))
+        welcome.marks_merged_deltas = self.catalog.release is not None and self.catalog.release >= (0, 8)
         self.takes_batches = opening.batches
         if opening.HasField("place"):
             self.hello_index = opening.place.index

@@ -45,6 +45,9 @@ class Views:
     def has_outage_exceeded(self, hold_s: float) -> bool:
         return False
 
+    def is_too_old(self, upstream: Upstream) -> bool:
+        return False
+
     def no_leader_error(self) -> RostraError:
         return NoServers(())
 

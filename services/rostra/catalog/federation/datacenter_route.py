@@ -26,10 +26,11 @@ from rostra.common.model.identity import Identity
 from rostra.common.model.servers import DatacenterHealth
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, WatchStream
 from rostra.common.role_clients.messages import IDLE_REPORT_S, BarrierRequest, BarrierResponse, Pace
+from rostra.common.rpc.hello import TOO_OLD
 from rostra.errors import FOR_CLIENTS, NoPath
 from rostra.views.failover.connection import Connection
 from rostra.views.failover.core import Demand, Reason, State
-from rostra.views.failover.driver import FailoverDriver, receive_report
+from rostra.views.failover.driver import FailoverDriver
 from rostra.views.failover.upstreams import Upstream
 from rostra.views.limits import HubLimits
 
@@ -131,7 +132,8 @@ class DatacenterRoute:
     async def choose_server(self) -> AsyncGenerator[tuple[Connection, aio.Channel]]:
         """Yields the server for one call, and a channel to it. Waits while a failover is in progress. Raises ``NoPath``.
 
-        If no server accepts a Watch stream, a random one is used: it may still serve this call, or return an error that says why not.
+        If no server accepts a Watch stream, a random one is used, unless it is too old: it may still serve this call, or return an error
+        that says why not.
         """
         failover = self._failover
         while failover.state is not State.STAYING and not failover.is_exhausted and not self.is_closed:
@@ -139,11 +141,18 @@ class DatacenterRoute:
             await asyncio.sleep(_POLL_INTERVAL_S)
         if self.is_closed or not (failover.server or self._upstreams):
             raise NoPath
-        address = failover.server or self._rng.choice(self._upstreams).address
+        address = failover.server or self._rng.choice(self._supported_servers())
         with self.channel_to(address) as channel:
             if address not in self._connections:
                 self._connections[address] = Connection(Upstream(address, channel))
             yield self._connections[address], channel
+
+    def _supported_servers(self) -> list[str]:
+        """Returns the addresses of the living servers that are not known to be too old. Raises ``NoPath`` if all of them are."""
+        addresses = [each.address for each in self._upstreams if each.address not in self._driver.too_old]
+        if self._upstreams and not addresses:
+            raise NoPath(f"{NoPath()}: {self._datacenter} {TOO_OLD}")
+        return addresses
 
     @contextlib.contextmanager
     def channel_to(self, address: str) -> Generator[aio.Channel]:
@@ -252,7 +261,7 @@ class DatacenterRoute:
 
         One that shows a leader counts only after a barrier succeeds, because a leader whose consensus hangs keeps reporting that it leads.
         """
-        report = await receive_report(stream)
+        report = await stream.first_report()
         if not report.known_leader or report.barrier_problem:
             return report
         sent_at = self._clock()

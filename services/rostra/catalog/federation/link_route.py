@@ -114,7 +114,7 @@ class LinkRoute(DatacenterRoute):
         """Raises ``NoPath`` if a call could only time out."""
         if self._is_refused:
             raise NoPath.of_link(self.link.name, "was refused by its provider")
-        if not self._upstreams or self._is_unreachable():
+        if not self._supported_servers() or self._is_unreachable():
             raise NoPath.of_link(self.link.name, "is down")
 
     async def wait_until_open(self) -> None:

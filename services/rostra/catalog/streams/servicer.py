@@ -15,6 +15,8 @@ order. ``read_rounds`` decides when a barrier is reached.
 """
 
 import asyncio
+import logging
+import math
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from contextlib import aclosing, suppress
 from functools import partial
@@ -61,10 +63,12 @@ from rostra.common.model.secret import bounded_secret
 from rostra.common.model.servers import Datacenter
 from rostra.common.model.topics import KEYS_AND_SESSIONS, Topic, TopicKind, prefix_and_separator, token_topic
 from rostra.common.rpc.caller import SENDER, TOKEN
-from rostra.common.rpc.hello import check_hello, make_hello
+from rostra.common.rpc.hello import TOO_OLD, check_hello, describe, make_hello, may_be_too_old
 from rostra.errors import BadRequest, Busy, NotReady, NotServed, PermissionDenied, Resync, RostraError, UnknownToken
 from rostra.v1 import catalog_pb2, catalog_stream_pb2, catalog_stream_pb2_grpc, common_pb2
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
+
+log = logging.getLogger("rostra.catalog")
 
 MAX_BARRIERS: Final = 64
 """The maximum number of pending barriers on one stream. A further one fails with ``Busy``."""
@@ -78,7 +82,10 @@ MAX_WAKES_PER_TURN: Final = 16
 Raft shares the loop and gRPC's queue with them."""
 LEADER_CONFIRM_TIMEOUT_S: Final = 0.8
 """How long a new stream waits for confirmation by the leader. The client waits one second for the Hello."""
+WARN_EVERY_S: Final = 60.0
+"""The shortest time between two warnings about agents that are too old. Each such agent retries several times a second."""
 
+_AGENT_ROLES: Final = ("gateway", "dns", "local")
 _KEY_KINDS: Final = frozenset(kind.value for kind in KEYS_AND_SESSIONS)
 
 
@@ -108,6 +115,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         """The Watch streams by the ID that their client chose, with which its Write stream and ``GetBarrier`` refer to them."""
         self._was_fresh = False
         """Whether this server has caught up with the leader at least once."""
+        self._warned_at = -math.inf
         self._wakes = TurnLimit(MAX_WAKES_PER_TURN)
         self._key_turns = TurnLimit(1)
         """Lets the queued key subscriptions of all streams share one time slice in each iteration of the event loop."""
@@ -162,6 +170,8 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
 
     async def Write(self, request_iterator: Any, context: Any) -> AsyncIterator[catalog_stream_pb2.WriteResponse]:
         opening = await first_message(request_iterator)
+        if not opening.takes_progress:
+            self._refuse_old_agent(opening.hello)
         if self._datacenters.is_remote(opening.hello.datacenter):
             responses = self._forward_to_datacenter(lambda channel: CatalogStreamServiceStub(channel).Write, opening, request_iterator)
             async with aclosing(responses):
@@ -185,6 +195,8 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
 
     async def Watch(self, request_iterator: Any, context: Any) -> AsyncIterator[catalog_stream_pb2.WatchResponse]:
         opening = await first_message(request_iterator)
+        if not opening.packed_layout:
+            self._refuse_old_agent(opening.hello)
         if self._datacenters.is_remote(opening.hello.datacenter):
             responses = self._forward_to_datacenter(lambda channel: CatalogStreamServiceStub(channel).Watch, opening, request_iterator)
             async with aclosing(responses):
@@ -268,6 +280,16 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
 
     def ListTopic(self, request: catalog_stream_pb2.ListTopicRequest, context: Any) -> AsyncIterator[catalog_stream_pb2.ListTopicResponse]:
         return self.lists.ListTopic(request, context)
+
+    def _refuse_old_agent(self, hello: common_pb2.Hello) -> None:
+        """Raises ``NotServed`` if the sender is an agent older than 0.12. Call it for an opening without a field that the agents of 0.12
+        always set. Other clients need not set it."""
+        if may_be_too_old(hello) and hello.role in _AGENT_ROLES:
+            reason = f"the {describe(hello):.200} {TOO_OLD}"
+            if (now := asyncio.get_running_loop().time()) - self._warned_at >= WARN_EVERY_S:
+                self._warned_at = now
+                log.warning("refusing an agent", extra={"reason": reason})
+            raise NotServed(reason)
 
     def _report_progress(self, opening: catalog_stream_pb2.WriteRequest, message: catalog_stream_pb2.WriteResults) -> None:
         """Lets the client know when its views include these writes.

@@ -56,14 +56,19 @@ from rostra.common.role_clients.messages import (
 from rostra.common.role_clients.streams import BidiStream, in_groups, milliseconds
 from rostra.common.role_clients.token_messages import WatchTokens, token_request, token_states
 from rostra.common.rpc.caller import IS_SYNC
-from rostra.common.rpc.hello import make_hello
+from rostra.common.rpc.hello import TOO_OLD, make_hello, may_be_too_old
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.common.rpc.status import error_from_detail
-from rostra.errors import Unavailable
+from rostra.errors import NotServed, Unavailable
 from rostra.v1 import catalog_stream_pb2, common_pb2
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
 
 _RELATIONS: Final = {each.value: each for each in Relation}
+_VERSION_PROBE: Final = catalog_stream_pb2.WatchRequest(
+    barrier=catalog_stream_pb2.Barrier(barrier=1, consistency=common_pb2.Consistency.ValueType(99))
+)
+"""A barrier that every catalog refuses immediately. The Hellos of 0.8 to 0.12 are identical, but the text of this refusal is not."""
+_PROBE_ERROR_BEFORE_0_12: Final = "unknown consistency"
 
 
 class NumberedWrite(Struct, frozen=True):
@@ -180,6 +185,7 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
         self.received = 0
         """The number of messages received, counting each member of a batch. It is compared with the number that the server has sent."""
         self._unread: deque[catalog_stream_pb2.WatchResponse] = deque()
+        self._needs_version_probe = False
         self.relation = Relation.SAME
         self.position = LogPosition()
         self.datacenters: Sequence[Datacenter] = ()
@@ -187,8 +193,24 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
 
     def _accept(self, message: Any) -> None:
         super()._accept(message)
+        self._needs_version_probe = may_be_too_old(message.hello)
+        if self._needs_version_probe and not (message.marks_merged_deltas or self.refusal):  # a Hello with a refusal has no flags
+            raise NotServed(f"the {self.peer} {TOO_OLD}")
         self.relation = _RELATIONS.get(message.relation, Relation.SAME)  # unspecified if the opening had no position
         self._update_datacenters(message)
+
+    async def first_report(self) -> Contact:
+        """Returns the server's heartbeat at the start of the stream. Raises ``NotServed`` if the server is older than 0.12. Call it before
+        sending anything."""
+        if not isinstance(report := await self.receive(), Contact):
+            raise Unavailable("the server did not start the stream with a status report")
+        if self._needs_version_probe:
+            await self.write(_VERSION_PROBE)
+            while not isinstance(event := await self.receive(), BarrierResponse):
+                report = event if isinstance(event, Contact) else report
+            if str(event.error) == _PROBE_ERROR_BEFORE_0_12:
+                raise NotServed(f"the {self.peer} {TOO_OLD}")
+        return report
 
     def _update_datacenters(self, message: catalog_stream_pb2.WatchResponse) -> None:
         if message.HasField("datacenters"):

@@ -5,11 +5,15 @@ from typing import Final
 
 from rostra.common.access.modes import AccessMode
 from rostra.common.model.identity import Identity
-from rostra.errors import Conflict
+from rostra.errors import Conflict, RostraError
 from rostra.v1 import common_pb2
+from rostra.version import OLDEST_PEER, VERSION
 
 PROTOCOL_MIN: Final = 1
-PROTOCOL_MAX: Final = 1
+PROTOCOL_MAX: Final = 2
+"""Both versions have the same messages. Version 2 only proves that the sender is newer than 0.12."""
+TOO_OLD: Final = f"runs a version older than {OLDEST_PEER}, which rostra {VERSION} does not support: upgrade it"
+"""The end of each error that refuses an old peer. It identifies the error, also after it has passed through another process."""
 
 
 def make_hello(
@@ -33,11 +37,21 @@ def check_hello(hello: common_pb2.Hello, cluster_id: str = "") -> None:
     """Raises ``Conflict`` if the peer has no common protocol version, or belongs to another cluster. An empty cluster ID matches any."""
     if hello.protocol_min > PROTOCOL_MAX or hello.protocol_max < PROTOCOL_MIN:
         raise Conflict(
-            f"{describe(hello)} supports protocol versions {hello.protocol_min} to {hello.protocol_max}, but this node uses version "
-            f"{PROTOCOL_MAX}"
+            f"{describe(hello)} supports protocol versions {hello.protocol_min} to {hello.protocol_max}, but this node supports "
+            f"{PROTOCOL_MIN} to {PROTOCOL_MAX}"
         )
     if cluster_id and hello.cluster_id and hello.cluster_id != cluster_id:
         raise Conflict(f"{describe(hello)} belongs to cluster {hello.cluster_id}, but this node belongs to cluster {cluster_id}")
+
+
+def may_be_too_old(hello: common_pb2.Hello) -> bool:
+    """Whether the sender runs 0.12 or an older version. The Hello does not tell these apart."""
+    return hello.protocol_max == 1
+
+
+def version_note(error: RostraError | TimeoutError) -> str:
+    """Returns a suffix for the text of an error that ``error`` has caused. It is empty unless a server was refused as too old."""
+    return f": the server {TOO_OLD}" if TOO_OLD in str(error) else ""
 
 
 def describe(hello: common_pb2.Hello) -> str:

@@ -26,6 +26,7 @@ from rostra.common.access.rules import Rule
 from rostra.common.model.access import ANONYMOUS_TOKEN, TokenGrants, digest
 from rostra.common.model.topics import Topic, TopicKind
 from rostra.common.rpc.caller import TOKEN
+from rostra.common.rpc.hello import version_note
 from rostra.errors import NotServed, PermissionDenied, Timeout, Unavailable, UnknownToken
 from rostra.views.subscriptions.subscription import EVERYTHING
 
@@ -43,8 +44,8 @@ class TokenUnchecked(NotServed):
     This is not a ``PermissionDenied``, because clients give up after that error, but retry after this one.
     """
 
-    def __init__(self) -> None:
-        super().__init__(UNREACHABLE)
+    def __init__(self, note: str = "") -> None:
+        super().__init__(UNREACHABLE + note)
 
 
 class DownPolicy(enum.Enum):
@@ -328,7 +329,7 @@ class Callers:
                 grants = await self._tokens.look_up(
                     secret, is_fresh=is_fresh, timeout_s=LOOKUP_TIMEOUT_S, waits_for_server=secret not in self._recovery
                 )
-            except Unavailable, Timeout:
+            except (Unavailable, Timeout) as error:
                 if not self.is_on:
                     continue
                 if self.refusal:
@@ -337,7 +338,7 @@ class Callers:
                     raise
                 if self._down_policy is DownPolicy.ALLOW:
                     return EVERYBODY
-                raise TokenUnchecked from None
+                raise TokenUnchecked(version_note(error)) from None
             if not self.is_on:  # the catalog has reported meanwhile that access control is off
                 continue
             if grants is None or 0 < grants.token.expiration_time_ns <= self._clock_ns():

@@ -14,9 +14,10 @@ from typing import Protocol
 from rostra.common.model.consistency import Contact
 from rostra.common.role_clients.catalog_stream import WatchStream
 from rostra.common.role_clients.messages import REPORT_S
+from rostra.common.rpc.hello import TOO_OLD
 from rostra.common.rpc.status import drop_tracebacks
 from rostra.common.telemetry.logs import TRACE
-from rostra.errors import NoLeader, NoServers, NotConnected, NotServed, RostraError, Unavailable
+from rostra.errors import FOR_CLIENTS, NoLeader, NoServers, NotConnected, NotServed, RostraError, Unavailable
 from rostra.views import metrics
 from rostra.views.failover.causes import FailureCauses
 from rostra.views.failover.connection import REASON_TEXTS, Connection
@@ -53,13 +54,6 @@ class StreamUser(Protocol):
     def connection_changed(self) -> None: ...
 
 
-async def receive_report(stream: WatchStream) -> Contact:
-    """Returns the first event of a stream, which is a report."""
-    if not isinstance(report := await stream.receive(), Contact):
-        raise Unavailable("the server did not start the stream with a status report")
-    return report
-
-
 class FailoverDriver:
     """Keeps the hub connected to a server.
 
@@ -72,6 +66,8 @@ class FailoverDriver:
         self._home = home
         self.causes = FailureCauses()
         """Why each server has failed, for the error that requests get."""
+        self.too_old: set[str] = set()
+        """The addresses of the servers that the last attempt refused for their version. No other call may go to them either."""
         self.connection: Connection | None = None
         self.lost_at: float | None = None
         self.reconnects = 0
@@ -181,6 +177,7 @@ class FailoverDriver:
             async with self._watcher.new_stream(upstream) as stream:
                 self._watcher.accept(upstream, stream)
                 report = await self._watcher.first_report(stream)
+                self.too_old.discard(address)
                 if report.barrier_problem or not report.known_leader:
                     self.causes.record(address, NotServed(report.barrier_problem) if report.barrier_problem else NoLeader())
                 self.failover.on_first_report(address, report)
@@ -201,8 +198,17 @@ class FailoverDriver:
                 quiet = logging.DEBUG if is_new else TRACE
                 level, event = (logging.INFO, "lost connection to catalog") if chosen.is_set() else (quiet, "failed to connect to catalog")
                 self._count_loss(level, event, {"upstream": address, "error": str(error)})
+                self._note_version(address, error)
                 refusal = getattr(upstream.channel, "refusal", "")  # a channel with TLS finds out more than gRPC says
                 self.causes.record(address, NotConnected(address, refusal) if refusal and isinstance(error, NotConnected) else error)
+
+    def _note_version(self, address: str, error: RostraError) -> None:
+        """Records whether an attempt failed because the server is too old, and logs that the first time."""
+        if TOO_OLD not in str(error):
+            self.too_old.discard(address)
+        elif address not in self.too_old:
+            self.too_old = (self.too_old & {each.address for each in self._upstreams.candidates()}) | {address}
+            log.warning("not using a catalog", extra={"upstream": address, "reason": str(error).removeprefix(FOR_CLIENTS)})
 
     async def _serve(self, upstream: Upstream, stream: WatchStream, report: Contact) -> None:
         log.info("connected to catalog", extra={"upstream": upstream.address, "cluster_id": stream.cluster_id})

@@ -53,9 +53,11 @@ class _Group(Struct, eq=False):
 
 
 class WaitingReaders:
-    """All waiting readers of a hub. ``barrier_sent_at`` returns the time at which the barrier in flight was sent; None if there is none."""
+    """All waiting readers of a hub. ``barrier_sent_at`` returns the time at which the barrier in flight was sent; None if there is none.
+    ``not_ready_error`` returns the error for a reader whose views have not arrived."""
 
-    def __init__(self, find_views: FindViews, barrier_sent_at: Callable[[], float | None]) -> None:
+    def __init__(self, find_views: FindViews, barrier_sent_at: Callable[[], float | None], not_ready_error: Callable[[], NotReady]) -> None:
+        self._not_ready_error = not_ready_error
         self._barrier_sent_at = barrier_sent_at
         self._wakes = TurnLimit(MAX_WAKES_PER_TURN)
         self._woken_at = deque([-math.inf] * MAX_WAKES_PER_TURN, maxlen=MAX_WAKES_PER_TURN)
@@ -83,7 +85,7 @@ class WaitingReaders:
             self._leave(group, waiter)
         reading = reading or self._find_views(topics)[0]
         if reading is None:
-            raise NotReady("no catalog has answered yet")
+            raise self._not_ready_error()
         return reading
 
     def fail_all(self, error: RostraError) -> None:

@@ -56,7 +56,7 @@ from rostra.views.access.token_watch import TokenWatch
 from rostra.views.applied_index import AppliedIndex
 from rostra.views.barriers import Barrier, Barriers
 from rostra.views.failover.core import Demand
-from rostra.views.failover.driver import FailoverDriver, receive_report
+from rostra.views.failover.driver import FailoverDriver
 from rostra.views.failover.home import Home
 from rostra.views.failover.upstreams import Upstream, Upstreams
 from rostra.views.limits import HubLimits
@@ -360,7 +360,7 @@ class WatchDriver:
         self.on_hello(upstream.address, stream)
 
     async def first_report(self, stream: WatchStream) -> Contact:
-        return await receive_report(stream)
+        return await stream.first_report()
 
     def connection_changed(self) -> None:
         connection = self.failover_driver.connection

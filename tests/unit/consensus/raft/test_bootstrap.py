@@ -243,7 +243,7 @@ async def test_a_proposer_that_dies_half_way_is_continued_with_what_was_promised
     ("change", "reason"),
     [
         ({"datacenter": "dc2"}, "is in datacenter dc2, but this server is in dc1"),
-        ({"protocol": 0}, "supports protocol versions 0 to 0, but this node uses version 1"),
+        ({"protocol": 0}, "supports protocol versions 0 to 0, but this node supports 1 to 2"),
         ({"expect": 5}, "this server expects 3 servers, not 5"),
     ],
 )

@@ -6,6 +6,7 @@ import pytest
 
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.topics import NODES, SERVICES
+from rostra.errors import NotReady
 from rostra.views.reader import Reading
 from rostra.views.reads.waiting_readers import MAX_WAKES_PER_TURN, THROTTLE_PERIOD_S, WaitingReaders
 from rostra.views.subscriptions.subscription import TopicSubscription
@@ -17,7 +18,7 @@ from tests.support.virtual_time import in_virtual_time
 async def test_readers_are_woken_slowly_while_a_barrier_is_late(asked_at: float | None, woken: int) -> None:
     source = TopicSubscription(NODES, 0.0)
     reading = Reading((source.view,), Contact(), Consistency.STALE)
-    readers = WaitingReaders(lambda _: (reading, [source]), lambda: asked_at)
+    readers = WaitingReaders(lambda _: (reading, [source]), lambda: asked_at, NotReady)
     waits = [asyncio.create_task(readers.wait((NODES,), lambda _: source.view.index > 0, 60.0)) for _ in range(5 * MAX_WAKES_PER_TURN)]
     await asyncio.wait(waits, timeout=1.0)
     source.view.load("history", 1, ())
@@ -32,7 +33,7 @@ async def test_the_readers_of_a_view_without_a_snapshot_delay_no_others() -> Non
     nodes, services = TopicSubscription(NODES, 0.0), TopicSubscription(SERVICES, 0.0)
     reading = Reading((services.view,), Contact(), Consistency.STALE)
     found = {(NODES,): (None, [nodes]), (SERVICES,): (reading, [services])}
-    readers = WaitingReaders(found.__getitem__, lambda: None)
+    readers = WaitingReaders(found.__getitem__, lambda: None, NotReady)
     loading, served = (asyncio.create_task(readers.wait(topics, lambda _: services.view.index > 0, 60.0)) for topics in found)
     await asyncio.sleep(0)
     nodes.view.notify_listeners()
