@@ -106,15 +106,17 @@ async def test_what_was_sent_and_not_received_yet_makes_a_barrier_go_by_the_stre
         assert (await read).views[0].index >= index
 
 
-async def test_a_default_read_shows_every_write_acknowledged_before_it(world: World) -> None:
+@pytest.mark.parametrize("is_subscribed", [False, True], ids=["one-shot", "subscribed"])
+async def test_a_default_read_shows_every_write_acknowledged_before_it(world: World, *, is_subscribed: bool) -> None:
     catalog = await world.add_catalog()
     world.cluster.register("n0", "web")
     hub = await world.add_hub()
-    await hub.read([WEB], DEFAULT)
+    if is_subscribed:
+        await subscribed(hub, WEB)
     catalog.frozen = True
     index = world.cluster.register("n1", "web")
     read = asyncio.create_task(hub.read([WEB], DEFAULT))
-    await until(lambda: len(catalog.barriers) == 2)
+    await until(lambda: len(catalog.barriers) == 1)  # a one-shot read sends it when its response is late
     assert len((await hub.read([WEB], STALE)).views[0]) == 1, "stale answers with what is here"
     assert not read.done()
     catalog.thaw()
@@ -165,12 +167,12 @@ async def test_a_topic_whose_snapshot_is_under_way_is_not_covered_by_a_barrier_r
     assert len(catalog.barriers) == 3, "one that did not cover it, one of the other read, one that did"
 
 
-async def test_the_first_read_of_a_service_needs_one_barrier_only(world: World) -> None:
+async def test_the_first_read_of_a_service_needs_no_barrier(world: World) -> None:
     catalog = await world.add_catalog()
     hub = await world.add_hub()
     world.cluster.register("n1", "web")
     assert names((await hub.read([WEB], DEFAULT)).views[0]) == ["n1"]
-    assert len(catalog.barriers) == 1
+    assert (len(catalog.barriers), catalog.subscribes[-1].consistency) == (0, DEFAULT.value)
 
 
 async def test_a_reader_that_gives_up_does_not_disturb_those_of_its_batch(world: World) -> None:

@@ -16,7 +16,7 @@ from rostra.views.failover.upstreams import FixedUpstreams
 from rostra.views.hub import Hub
 from tests.support.virtual_time import in_virtual_time, slow_turns
 
-from .conftest import World
+from .conftest import World, subscribed
 from .fake_catalog import IDENTITY, service_topic
 
 WEB = service_topic("web")
@@ -76,7 +76,7 @@ async def test_a_hub_stops_moving_between_overloaded_servers(lag_s: float, monke
 @in_virtual_time
 async def test_the_timeout_grows_with_moves_in_a_row_and_only_for_a_while() -> None:
     async with running() as (world, hub):
-        await hub.read([WEB], Consistency.DEFAULT)
+        await subscribed(hub, WEB)
         assert [await seconds_to_leave(world, hub) for _ in range(4)] == pytest.approx([0.5, 1.0, 2.0, 2.0], abs=0.01)
         await asyncio.sleep(10.0)
         assert await seconds_to_leave(world, hub) == pytest.approx(0.5, abs=0.01)

@@ -45,9 +45,6 @@ class Process:
         *((own, catalog, True) for own in (OFF, REPORT, ON) for catalog in (REPORT, ON)),
         (OFF, OFF, False),
         (REPORT, OFF, False),
-        (OFF, UNKNOWN, False),
-        (REPORT, UNKNOWN, True),
-        (ON, UNKNOWN, True),
     ],
 )
 def test_a_process_follows_its_catalog(own: AccessMode, catalog: AccessMode, is_on: bool) -> None:

@@ -155,7 +155,7 @@ async def test_the_least_recently_used_tokens_make_room(monkeypatch: pytest.Monk
     server.watch.touch("a")
     assert server.changed == [], "the policy counts once"
     await server.learn("e", "y" * 5000)
-    assert server.changed == ["b", "c", "d", "a"]
+    assert server.changed == ["b", "c", "d"]
     await server.learn("f", "y" * 5000)
     assert server.listen() == ["e", "f"]
 
