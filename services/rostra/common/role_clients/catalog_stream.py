@@ -194,7 +194,8 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
     def _accept(self, message: Any) -> None:
         super()._accept(message)
         self._needs_version_probe = may_be_too_old(message.hello)
-        if self._needs_version_probe and not (message.marks_merged_deltas or self.refusal):  # a Hello with a refusal has no flags
+        # Releases before 0.8 lack the last feature flag. A Hello with a refusal has no flags in any release.
+        if self._needs_version_probe and not (message.marks_merged_deltas or self.refusal):
             raise NotServed(f"the {self.peer} {TOO_OLD}")
         self.relation = _RELATIONS.get(message.relation, Relation.SAME)  # unspecified if the opening had no position
         self._update_datacenters(message)
