@@ -20,7 +20,7 @@ from rostra.agent.shared_ports import SharedPorts
 from rostra.common.files.durable import make_directory, replace_file
 from rostra.common.files.locks import Taken, lock_file
 from rostra.common.net.listening import OWN_PORTS, Ports
-from rostra.common.text.text_files import as_utf8
+from rostra.common.text.text_files import decode
 from rostra.config.roles import WITHOUT_LISTENER
 from rostra.errors import RostraError
 
@@ -64,7 +64,7 @@ class DataDirectory:
         """Returns the UUID of this node. At the first start, it stores ``initial`` or a random one."""
         file = self.path / "node-id"
         if file.exists():
-            text = as_utf8(file.read_bytes()).decode(errors="replace").strip()
+            text = decode(file.read_bytes(), errors="replace").strip()
             try:
                 return str(uuid.UUID(text))
             except ValueError:

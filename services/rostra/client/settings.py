@@ -10,6 +10,7 @@ import sys
 from binascii import b2a_base64
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+lazy import json
 lazy import ssl
 lazy from urllib.parse import urlsplit
 
@@ -155,7 +156,7 @@ def _read_token_file(path: str) -> str:
     try:
         with open(path, "rb") as file:
             data = file.read()
-        return data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig").strip()  # PowerShell writes UTF-16
+        return data.decode(json.detect_encoding(data)).strip()  # PowerShell writes UTF-16
     except (OSError, UnicodeError) as error:
         raise BadSetting(f"cannot read the token file {path}: {error}") from error
 

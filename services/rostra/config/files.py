@@ -8,13 +8,12 @@ from pathlib import Path
 
 from rostra.common.text.document import Node, SyntaxProblem, Table, read_hcl, read_json
 from rostra.common.text.text_files import decode
-from rostra.common.text.typed_text import note_typed
 from rostra.config.definitions import read_definitions
 from rostra.config.flags import Flag
 from rostra.config.key import Kind
 from rostra.config.keys import FLAGS, SETTING_TABLES, SETTINGS
 from rostra.config.raw_values import Diagnostics, RawValue, did_you_mean
-from rostra.config.values import described, from_document, marked_as_typed, shown
+from rostra.config.values import described, from_document, shown
 
 READERS: dict[str, Callable[[str], Table]] = {"json": read_json, "hcl": read_hcl}
 _NO_FORMAT = "the file name must end in .hcl or .json, unless -config-format is set"
@@ -44,35 +43,19 @@ def list_files(flags: Sequence[Flag], config_format: str, diagnostics: Diagnosti
 
 def read_fragments(fragments: Sequence[str], diagnostics: Diagnostics) -> None:
     """Reads the ``-hcl`` fragments. As in Consul, they override all other sources, wherever they are on the command line."""
-    first = len(diagnostics.values)
     for number, text in enumerate(fragments, start=1):
-        read_text(text, f"-hcl[{number}]" if len(fragments) > 1 else "-hcl", "hcl", diagnostics, is_typed=True)
-    for each in diagnostics.values[first:]:
-        marked_as_typed(each.value)
+        read_text(text, f"-hcl[{number}]" if len(fragments) > 1 else "-hcl", "hcl", diagnostics)
 
 
-def read_text(text: str, file: str, config_format: str, diagnostics: Diagnostics, *, is_typed: bool = False) -> None:
-    """Reads one document. ``file`` is its name in messages. ``is_typed`` means that the text comes from the command line; its strings are
-    then recorded, so that programs can get the bytes that were typed."""
+def read_text(text: str, file: str, config_format: str, diagnostics: Diagnostics) -> None:
+    """Reads one document. ``file`` is its name in messages."""
     try:
         table = READERS[config_format](text)
     except SyntaxProblem as error:
         diagnostics.is_partial = True
         diagnostics.problem(f"{file}:{error.line}:{error.column}", str(error))
         return
-    if is_typed:
-        _note_strings(table)
     _read_table("", table, file, diagnostics)
-
-
-def _note_strings(value: object) -> None:
-    if isinstance(value, str):
-        note_typed(value)
-    elif isinstance(value, Table):
-        _note_strings([node for _, node in value.entries])
-    elif isinstance(value, list):
-        for node in value:
-            _note_strings(node.value)
 
 
 def _files_in(directory: Path, flag: str, config_format: str, diagnostics: Diagnostics) -> Iterator[Path]:

@@ -9,6 +9,7 @@ negative values stand for. ``Kind.TARGETS`` are addresses of other roles: ``host
 
 import base64
 import ipaddress
+import json
 import re
 import socket
 from collections.abc import Callable, Iterable
@@ -16,7 +17,7 @@ from typing import Any
 
 from rostra.common.model.secret import is_secret
 from rostra.common.net.listening import PATH_MAX, UNIX
-from rostra.common.programs.look_ups import LookUp, is_look_up, read_look_up
+from rostra.common.programs.look_ups import is_look_up, read_look_up
 from rostra.common.text.durations import format_duration, parse_duration
 from rostra.config.key import Key, Kind, Value
 from rostra.hidden import shown_url, without_credentials
@@ -88,7 +89,7 @@ def from_text(key: Key, text: str) -> Value:
         case Kind.HOSTS if key.path == "servers":
             return list_from_text(key, text)
         case Kind.STRINGS | Kind.HOSTS | Kind.NETWORKS:
-            return marked_as_typed(_check(key, [text]))
+            return _check(key, [text])
         case Kind.ROLES | Kind.TARGETS:
             return _check(key, [part.strip() for part in text.split(",") if part.strip()])
         case Kind.MAP:
@@ -107,24 +108,16 @@ def list_from_text(key: Key, text: str) -> Value:
     if key.kind is Kind.HOSTS and (found := re.search(r"(^|,)\s*[\w.-]+\s*=", text)):
         parts = [*text[: found.start()].split(","), text[found.end(1) :]]
     if key.kind in (Kind.STRINGS, Kind.HOSTS, Kind.NETWORKS):
-        return marked_as_typed(_check(key, parts))
+        return _check(key, parts)
     if key.kind is Kind.MAP:
         return {name: value for part in parts for name, value in from_text(key, part).items()}
     return from_text(key, text)
 
 
-def marked_as_typed(value: Value) -> Value:
-    """Marks the ``exec=`` and ``provider=`` entries of a list as typed by the user (not read from a file), so that their commands get the
-    original bytes of the flag or the variable."""
-    for item in value if isinstance(value, tuple) else ():
-        if isinstance(item, LookUp):
-            item.is_typed = True
-    return value
-
-
 def from_document(key: Key, value: Any) -> Value:
     """Converts a value from JSON or HCL: str, int, float, bool, None, list or dict."""
     kind = key.kind
+    _expect_unicode(value)
     if kind in (Kind.TABLE, Kind.MAP, Kind.DURATIONS) and isinstance(value, list) and all(isinstance(item, dict) for item in value):
         value = {name: inner for item in value for name, inner in item.items()}  # HCL-to-JSON converters write blocks that way
     if kind is Kind.LIST and isinstance(value, dict):
@@ -178,6 +171,14 @@ def _expect(value: Any, holds: bool, what: str) -> Any:
     if holds:
         return value
     raise ValueError(f"expected {what}, not {described(value, what)}")
+
+
+def _expect_unicode(value: Any) -> None:
+    """Raises ``ValueError`` if a string in the value cannot be passed to a program. The undecodable bytes of a flag can."""
+    try:
+        json.dumps(value, ensure_ascii=False).encode("utf-8", "surrogateescape")
+    except UnicodeEncodeError:
+        raise ValueError("contains the escape of a surrogate, which is not a character: write the character itself") from None
 
 
 def _expect_strings(items: Iterable[tuple[object, object]]) -> None:

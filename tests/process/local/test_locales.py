@@ -1,4 +1,4 @@
-"""Under a legacy locale, text from a file is still UTF-8, and what is typed keeps its bytes."""
+"""Under a legacy locale, an agent passes on all text in UTF-8, and a key in a command keeps the bytes that were typed."""
 
 import json
 import os
@@ -18,7 +18,7 @@ from ..harness.program import this_rostra
 @pytest.mark.parametrize(
     ("name", "charset", "word"), [("zh_CN", "GBK", "主库"), pytest.param("en_US", "ISO-8859-1", "é", marks=pytest.mark.ci)]
 )
-def test_programs_and_watches_get_the_bytes_that_were_written(tmp_path: Path, name: str, charset: str, word: str) -> None:
+def test_programs_and_watches_get_utf8(tmp_path: Path, name: str, charset: str, word: str) -> None:
     if not Path("/usr/share/i18n/locales", name).exists():
         pytest.skip("needs Debian's package locales")
     subprocess.run(["localedef", "-f", charset, "-i", name, tmp_path / f"{name}.{charset}"], check=True)
@@ -45,14 +45,14 @@ def test_programs_and_watches_get_the_bytes_that_were_written(tmp_path: Path, na
     agent = dev_agent(tmp_path, f"-config-file={tmp_path}/agent.json", f"-retry-join=exec={plain} flag {typed}", f"-hcl={fragment}")
     program = this_rostra()
     agent.program = replace(program, environment={**program.environment, "LOCPATH": str(tmp_path), "LANG": f"{name}.{charset}"})
-    expected = dict.fromkeys(("check", "look-up", "handler", "args"), word.encode()) | {"flag": word.encode(charset)}
-    expected |= dict.fromkeys(("hcl-check", "hcl-look-up", "hcl-handler"), f"{word}!".encode(charset))
+    expected = dict.fromkeys(("check", "look-up", "handler", "args", "flag"), word.encode())
+    expected |= dict.fromkeys(("hcl-check", "hcl-look-up", "hcl-handler"), f"{word}!".encode())
     try:
         agent.start()
         agent.api.put("/v1/kv/配置/a", 1).raise_for_status()
         eventually(lambda: {each: (tmp_path / each).read_bytes() for each in expected} == expected, SOON_S)
         eventually(lambda: json.loads((tmp_path / "document").read_bytes())["Value"] == "MQ==", SOON_S)
-        agent.cli("kv", "put", f"{typed}/b", "3")
+        agent.api.put(f"/v1/kv/{word}/b", 3).raise_for_status()
         eventually(lambda: (json.loads((tmp_path / "typed").read_bytes()) or {}).get("Value") == "Mw==", SOON_S)
         agent.cli("kv", "put", typed, "2")
         assert json.loads(agent.cli("watch", "-type=key", f"-key={typed}"))["Value"] == "Mg=="

@@ -108,3 +108,21 @@ def test_a_tagged_address_in_a_list_and_an_unset_output_size_are_accepted(loaded
     text = 'service { name = "a" tagged_addresses = [{ lan = [{ port = 1 }] }] check { ttl = "5s" output_max_size = 0 } }'
     (service,) = loaded("-dev", f"-hcl={text}").settings.discovery.services
     assert service["tagged_addresses"] == {"lan": {"port": 1}}
+
+
+@pytest.mark.parametrize(
+    ("fragment", "setting"),
+    [
+        (r'check { name = "a" args = ["\ud800"] interval = "1s" }', "check.args"),
+        (r'watches = [{ type = "nodes" args = ["\ud800"] }]', "watches"),
+        (r'retry_join = ["exec=find \ud800"]', "retry_join"),
+    ],
+)
+def test_half_a_character_is_refused_by_name(fragment, setting, problems):
+    [problem] = problems("-dev", "-enable-local-script-checks", f"-hcl={fragment}")
+    assert f"{setting}: contains the escape of a surrogate" in problem
+
+
+def test_a_pair_of_surrogates_in_json_is_a_character(loaded, tmp_path):
+    (tmp_path / "a.json").write_text(r'{"node_meta": {"mood": "\ud83d\ude00"}}')
+    assert loaded("-dev", f"-config-file={tmp_path}/a.json").settings.identity.node_meta == {"mood": "😀"}

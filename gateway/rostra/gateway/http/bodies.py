@@ -16,7 +16,7 @@ import msgspec
 
 from rostra.common.model.list_limits import LOWEST_LIMIT, MAX_ITEMS, ItemCounter
 from rostra.errors import BadRequest
-from rostra.gateway.http.charsets import REPLACEMENT, in_utf8, without_double_bytes
+from rostra.gateway.http.charsets import REPLACEMENT, in_utf8
 from rostra.gateway.http.response import HttpError
 
 
@@ -117,13 +117,13 @@ def _parsed(body: bytes) -> tuple[Any, bool]:
     with contextlib.suppress(msgspec.DecodeError, UnicodeDecodeError):
         body.decode()
         return msgspec.json.decode(body), False
+    text, is_replaced = in_utf8(body)
     try:
-        text, is_replaced = in_utf8(body)
         return msgspec.json.decode(text), is_replaced
     except msgspec.DecodeError as error:
-        with contextlib.suppress(msgspec.DecodeError):
-            return msgspec.json.decode(in_utf8(without_double_bytes(body))[0]), True
-        raise _BadBodyError("unexpected EOF" if "truncated" in str(error) else str(error)) from None
+        problem = "unexpected EOF" if "truncated" in str(error) else str(error)
+        # In GBK, Big5 and Shift_JIS, the second byte of a character can be that of a backslash.
+        raise _BadBodyError(f"{problem}; the body is not valid UTF-8" if is_replaced else problem) from None
 
 
 def _decode_leniently[T](body: bytes, kind: type[T]) -> T:

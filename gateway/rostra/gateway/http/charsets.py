@@ -3,33 +3,22 @@
 Invalid bytes become ``REPLACEMENT``. ``bodies`` decides in which fields that is acceptable.
 """
 
+import json
 import re
 from typing import Final
-
-from rostra.common.text.text_files import encoding_of
 
 REPLACEMENT: Final = "\ufffd"
 
 _HIGH: Final = rb"\\u[dD][89abAB][0-9a-fA-F]{2}"
 _LOW: Final = rb"\\u[dD][c-fC-F][0-9a-fA-F]{2}"
 _UNPAIRED: Final = re.compile(rb"%b(?!%b)|%b(?<!%b.{6})" % (_HIGH, _LOW, _LOW, _HIGH))
-_DOUBLE_BYTES: Final = re.compile(rb"[\x81-\xfe][\x40-\xfe]")
 _INVALID: Final = b"\xff"
 """A byte that never occurs in UTF-8."""
 
 
 def in_utf8(body: bytes) -> tuple[bytes, bool]:
     """Returns the body in UTF-8 without a byte-order mark, and whether invalid bytes or escapes of unpaired surrogates were replaced."""
-    text = body.decode(encoding_of(body), errors="replace")
+    text = body.decode(json.detect_encoding(body), errors="replace")
     masked = text.encode().replace(b"\\\\", _INVALID * 2)  # an escaped backslash starts no further escape
     paired, count = _UNPAIRED.subn(rb"\\ufffd", masked)
     return paired.replace(_INVALID, b"\\"), bool(count) or REPLACEMENT in text
-
-
-def without_double_bytes(body: bytes) -> bytes:
-    """Replaces each GBK, Big5 or Shift_JIS character with one invalid byte, because its second byte could be mistaken for a backslash."""
-    try:
-        body.decode()
-    except UnicodeDecodeError:
-        return _DOUBLE_BYTES.sub(_INVALID, body)
-    return body

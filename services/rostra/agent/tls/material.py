@@ -19,7 +19,7 @@ lazy from cryptography.x509 import Certificate, ExtendedKeyUsage, ExtensionNotFo
 lazy from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from rostra.agent.tls.lifetimes import Lifetime, authority_lifetimes
-from rostra.common.text.text_files import as_utf8
+from rostra.common.text.text_files import decode
 from rostra.config.settings import Etcd, TlsSettings
 from rostra.errors import ConfigError
 lazy from rostra.agent.tls.authority import has_issued
@@ -60,7 +60,7 @@ def etcd_lifetimes(etcd: Etcd, now: datetime) -> list[Lifetime]:
 
     def read(path: str) -> list[Certificate]:
         try:
-            return _certificates(as_utf8(Path(path).read_bytes())) if path else []
+            return _certificates(decode(Path(path).read_bytes(), errors="replace").encode()) if path else []
         except OSError, ValueError:
             return []
 
@@ -129,7 +129,7 @@ class _Reader:
         except OSError as error:
             self._problem(key, path, (error.strerror or str(error)).lower())
             return None
-        return as_utf8(data)
+        return decode(data, errors="replace").encode()
 
     def _parse[T](self, key: str, path: str, data: bytes | None, parse: Callable[[bytes], T]) -> T | None:
         try:

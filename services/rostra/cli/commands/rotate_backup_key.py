@@ -14,7 +14,7 @@ from rostra.cli.http_api import Api
 from rostra.cli.output import print_line, reason_of
 from rostra.common.backup.seal import new_key, private_keys, public_key
 from rostra.common.backup.sources import MAX_KEY_FILE_BYTES
-from rostra.common.text.text_files import as_utf8
+from rostra.common.text.text_files import decode
 from rostra.errors import BadRequest, Conflict
 
 
@@ -80,7 +80,7 @@ def _keys_in(file: Path) -> str:
         return ""
     if not file.is_file() or file.stat().st_size > MAX_KEY_FILE_BYTES:
         raise ValueError("it is too large, or not a regular file")
-    text = as_utf8(file.read_bytes()).decode("utf-8-sig", errors="replace")
+    text = decode(file.read_bytes(), errors="replace")
     if not text.strip():
         return ""
     private_keys(text)

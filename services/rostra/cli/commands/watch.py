@@ -7,6 +7,7 @@ is empty if nothing has changed.
 """
 
 import json
+import os
 import signal
 import subprocess
 import time
@@ -18,7 +19,6 @@ from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api, ApiResponse
 from rostra.cli.output import print_error, print_json, reason_of
 from rostra.cli.processes.child import Child, command_line
-from rostra.common.text.typed_text import note_typed
 from rostra.common.watches.follower import INDEX_VARIABLE, NO_TOKEN, Follower, is_empty_for_lack_of_token
 from rostra.common.watches.types import TYPES, Watched
 from rostra.errors import PermissionDenied, RostraError
@@ -51,7 +51,7 @@ def run(arguments: Sequence[str]) -> int:
     options = parser.parse(arguments)
     given = {name: value for name in Watched._fields[1:] if (value := getattr(options, name))}
     for name in given.keys() & {"key", "prefix"}:  # a key is the bytes that were typed, as for rostra kv
-        note_typed(given[name])
+        given[name] = os.fsencode(given[name]).decode("utf-8", "surrogateescape")
     follower = Follower(Watched(options.type, **given), RETRY_S, RETRY_MAX_S)
     api = Api(options, prints_lists=True)
     api.get("/v1/agent/self", "querying Consul agent", dict)

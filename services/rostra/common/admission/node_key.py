@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from rostra.common.private_keys import load_private_key
-from rostra.common.text.text_files import as_utf8
+from rostra.common.text.text_files import decode
 from rostra.errors import RostraError
 
 MAX_BYTES: Final = 65536
@@ -22,7 +22,7 @@ def read_node_key(path: Path) -> bytes:
     """Returns the key as canonical PEM, regardless of how the file was saved. Raises ``RostraError``."""
     try:
         with path.open("rb") as file:
-            key = load_private_key(as_utf8(file.read(MAX_BYTES)))
+            key = load_private_key(decode(file.read(MAX_BYTES), errors="replace").encode())
     except OSError as error:
         raise RostraError(f"{path}: {error.strerror}") from None
     except ValueError, UnsupportedAlgorithm:

@@ -31,7 +31,7 @@ from rostra.common.backup.destinations import CONNECTIONS, Bucket, Directory, St
 from rostra.common.backup.newest import Candidate, choose, saved_s
 from rostra.common.backup.other_files import is_log_or_marker, is_other_archive, may_be_backup
 from rostra.common.backup.schedule import ENDING, SEALED_ENDING, bucket_and_prefix, prefix_and_time
-from rostra.common.text.text_files import as_utf8
+from rostra.common.text.text_files import decode
 from rostra.errors import BadRequest, RostraError
 lazy from rostra.common.backup.seal import WrongKey, private_keys, recipient_of, unseal
 
@@ -116,7 +116,7 @@ def read_keys(key_file: str) -> list[X25519PrivateKey]:
     if "AGE-SECRET-KEY-" in key_file.upper():
         raise BadRequest("Error reading the backup key: expected the path of a file, not the key itself")
     with _as_bad_request(f"Error reading the backup key {key_file}"), open(key_file, "rb") as file:
-        return private_keys(as_utf8(file.read(MAX_KEY_FILE_BYTES)).decode("utf-8-sig", errors="replace"))
+        return private_keys(decode(file.read(MAX_KEY_FILE_BYTES), errors="replace"))
 
 
 class BackupKeys:

@@ -20,7 +20,6 @@ from rostra.common.environment import child_environment
 from rostra.common.files.memory_files import memory_file
 from rostra.common.model.addresses import host_port
 from rostra.common.net.client_tls import client_context
-from rostra.common.text.typed_text import as_written
 from rostra.errors import Unavailable
 
 SERVICE_ACCOUNT: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
@@ -126,7 +125,7 @@ def _credentials_of_plugin(plugin: Mapping[str, Any], cluster: Mapping[str, Any]
     spec = {"interactive": False, **({"cluster": cluster} if plugin.get("provideClusterInfo") else {})}
     variables = {each["name"]: each["value"] for each in plugin.get("env") or ()}
     variables["KUBERNETES_EXEC_INFO"] = json.dumps({"apiVersion": plugin.get("apiVersion"), "kind": "ExecCredential", "spec": spec})
-    command = [program, *as_written(*(plugin.get("args") or ()))]
+    command = [program, *(each.encode("utf-8", "surrogateescape") for each in plugin.get("args") or ())]
     try:
         done = subprocess.run(  # noqa: S603
             command,

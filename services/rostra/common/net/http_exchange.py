@@ -17,7 +17,6 @@ from typing import Final
 import httptools
 from msgspec import Struct, field
 
-from rostra.common.text.text_files import utf8_or_latin1
 from rostra.connecting.streams import hang_up, write_if_open
 
 MAX_HEAD: Final = 1 << 20
@@ -186,10 +185,10 @@ def _parse_head(head: bytes, response: Response) -> None:
     found = _STATUS_LINE.fullmatch(line.rstrip(b"\r"))
     if found is None:
         raise _malformed(line)
-    response.status_line, response.status = utf8_or_latin1(found[1]), int(found[2])
+    response.status_line, response.status = found[1].decode(errors="replace"), int(found[2])
     response.headers.clear()
     for field_line in _FOLD.sub(b" ", rest).split(b"\n"):
-        name, _, value = utf8_or_latin1(field_line).partition(":")
+        name, _, value = field_line.decode(errors="replace").partition(":")
         response.headers[name.strip().lower()] = value.strip()
     response.head_done = not 100 <= response.status < 200 or response.status == 101
 

@@ -30,11 +30,10 @@ REAP_INTERVAL_S: Final = 0.1
 class Command:
     """Runs ``args`` repeatedly, one run at a time, each in its own session and process group. With ``grace_s``, the group gets SIGTERM
     that long before SIGKILL. With ``keep_children``, the program's child processes keep running if the program exits on its own.
-    A ``str`` in ``args`` is encoded with the locale, which restores the bytes that were typed on the command line
-    (``rostra.common.text.typed_text``)."""
+    The program gets a ``str`` in ``args`` as UTF-8, whatever the locale."""
 
     def __init__(self, args: Sequence[str | bytes], *, grace_s: float = 0.0, keep_children: bool = False) -> None:
-        self._args = args
+        self._args = [each.encode("utf-8", "surrogateescape") if isinstance(each, str) else each for each in args]
         self._grace_s = grace_s
         self._keep_children = keep_children
         self._process: subprocess.Popen[bytes] | None = None

@@ -42,21 +42,18 @@ _LEADING_KEY: Final = re.compile(r"\s*[\w.-]+\s*=")
 class LookUp(str):
     """A validated lookup entry. Its string value hides all secrets and is safe to show.
 
-    ``args`` is the command of ``exec=``, and ``pairs`` holds the options of a provider. ``is_typed`` is True if the entry came from a flag
-    or an environment variable, so that its text was decoded with the locale.
+    ``args`` is the command of ``exec=``, and ``pairs`` holds the options of a provider.
     """
 
-    __slots__ = ("args", "is_typed", "pairs", "provider")
+    __slots__ = ("args", "pairs", "provider")
 
     provider: str
     args: tuple[str, ...]
     pairs: Mapping[str, str]
-    is_typed: bool
 
     def __new__(cls, provider: str, args: tuple[str, ...] = (), pairs: Mapping[str, str] | None = None) -> Self:
         self = super().__new__(cls, f"{EXEC}={args[0]} {HIDDEN}" if args else f"provider={provider} {HIDDEN}")
         self.provider, self.args, self.pairs = provider, args, pairs or {}
-        self.is_typed = False
         return self
 
     def __eq__(self, other: object) -> bool:

@@ -7,7 +7,6 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
-from rostra.common.text.typed_text import as_written
 from rostra.errors import BadRequest
 
 type Query = tuple[str, Mapping[str, str | Sequence[str]]]
@@ -58,7 +57,7 @@ def _required(watched: Watched, parameter: str) -> str:
 
 
 def _path_of_key(watched: Watched, parameter: str) -> str:
-    [key] = as_written(_required(watched, parameter))
+    key = _required(watched, parameter).encode("utf-8", "surrogateescape")
     return "/v1/kv/" + quote(key.removeprefix(b"/"))
 
 

@@ -3,6 +3,7 @@ addresses that it prints."""
 
 import json
 import logging
+import os
 import re
 import sys
 from collections.abc import Sequence
@@ -13,7 +14,6 @@ from prometheus_client import Counter
 from rostra.common.net.http_exchange import Tail
 from rostra.common.programs.command import Command, describe_exit
 from rostra.common.programs.look_ups import LookUp
-from rostra.common.text.typed_text import as_written
 from rostra.errors import Unavailable
 from rostra.hidden import without_credentials
 
@@ -36,8 +36,7 @@ class Finder:
     def __init__(self, look_up: LookUp, pool: str) -> None:
         self.look_up = look_up
         self._pool = pool
-        args = look_up.args if look_up.is_typed else as_written(*look_up.args)
-        self._command = Command(args or PROVIDERS)
+        self._command = Command(look_up.args or tuple(map(os.fsencode, PROVIDERS)))
         self._failures = FAILURES.labels(pool, look_up.provider)
 
     async def find(self) -> Sequence[str]:

@@ -5,7 +5,6 @@ from typing import Final
 from rostra.common.model.catalog import CheckDefinition
 from rostra.common.net.http_exchange import Tail
 from rostra.common.programs.command import Command
-from rostra.common.text.typed_text import as_written
 from rostra.local.checks.outcome import DEFAULT_TIMEOUT_S, Outcome, critical, passing
 
 COMMAND: Final = ("systemctl", "is-active", "--")
@@ -17,7 +16,7 @@ class OsServiceCheck:
 
     def __init__(self, definition: CheckDefinition) -> None:
         self._name = definition.os_service
-        self._command = Command(as_written(*COMMAND, self._name))
+        self._command = Command((*COMMAND, self._name))
         self._timeout_s = definition.timeout_s or DEFAULT_TIMEOUT_S
 
     async def run(self) -> Outcome:

@@ -11,7 +11,6 @@ from rostra.common.model.catalog import CheckDefinition, HealthStatus
 from rostra.common.net.http_exchange import Tail
 from rostra.common.programs.command import Command
 from rostra.common.text.durations import format_duration
-from rostra.common.text.typed_text import as_written
 from rostra.local.checks.dialing import reason
 from rostra.local.checks.outcome import SCRIPT_TIMEOUT_S, Outcome, critical
 
@@ -21,7 +20,7 @@ class ScriptCheck:
 
     def __init__(self, definition: CheckDefinition, output_max_size: int) -> None:
         self._program = definition.args[0]
-        self._command = Command(as_written(*definition.args))
+        self._command = Command(definition.args)
         self._timeout_s = definition.timeout_s or SCRIPT_TIMEOUT_S
         self._limit = output_max_size
 
@@ -46,7 +45,7 @@ def captured(tail: Tail, limit: int) -> str:
 
 
 def _describe_start_failure(program: str, error: OSError) -> str:
-    paths = [Path(directory, os.fsdecode(as_written(program)[0])) for directory in os.get_exec_path()]
+    paths = [Path(directory, os.fsdecode(program.encode("utf-8", "surrogateescape"))) for directory in os.get_exec_path()]
     if "/" not in program and not any(os.access(path, os.X_OK) and path.is_file() for path in paths):
         return f'exec: "{program}": executable file not found in $PATH'
     return f"fork/exec {program}: {reason(error).removeprefix('connect: ')}"

@@ -6,7 +6,6 @@ from typing import Final, NamedTuple
 from rostra.common.model.catalog import CheckDefinition, HealthStatus
 from rostra.common.net.http_exchange import Tail
 from rostra.common.programs.command import Command, describe_exit
-from rostra.common.text.typed_text import as_written
 from rostra.common.watches.follower import INDEX_VARIABLE
 from rostra.common.watches.plans import HttpHandler, Plan
 from rostra.local.checks.dialing import Dialer
@@ -30,11 +29,7 @@ async def handle(plan: Plan, index: int, document: bytes, dialer: Dialer) -> Han
     """Runs the handler and returns its result. A command has no time limit, as in Consul, and its background processes keep running."""
     if isinstance(plan.handler, HttpHandler):
         return await _send(plan.handler, index, document, dialer)
-    args: list[str | bytes]
-    if isinstance(plan.handler, str):
-        args = [os.environ.get("SHELL") or "/bin/sh", "-c", *as_written(plan.handler)]
-    else:
-        args = [*as_written(*plan.handler)]
+    args = (os.environb.get(b"SHELL") or "/bin/sh", "-c", plan.handler) if isinstance(plan.handler, str) else plan.handler
     tail = Tail(OUTPUT_BYTES)
     try:
         code = await Command(args, grace_s=GRACE_S, keep_children=True).run(

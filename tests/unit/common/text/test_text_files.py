@@ -1,8 +1,10 @@
 """Text files as people save them."""
 
+import re
+
 import pytest
 
-from rostra.common.text.text_files import decode
+from rostra.common.text.text_files import decode, decode_byte_escapes
 
 TEXT = 'a = "größe-東京"\nb = 1\n'
 
@@ -14,9 +16,25 @@ def test_a_text_is_the_same_however_it_was_saved(encoding: str, line_end: str) -
     assert decode(TEXT.replace("\n", line_end).encode(encoding)) == TEXT
 
 
-def test_what_is_no_text_is_reported_with_its_location_and_what_to_do() -> None:
-    with pytest.raises(ValueError, match=r"^not UTF-8 at byte 6 \(line 2\): save it as UTF-8$"):
-        decode(b"a = 1\n\xe9")
-    with pytest.raises(ValueError, match=r"^not valid UTF-16"):
-        decode(b"\xff\xfea")
+@pytest.mark.parametrize(
+    ("data", "problem"),
+    [
+        (b"a = 1\n\xe9", "not UTF-8 at byte 6 (line 2)"),
+        (b"\xef\xbb\xbfa = 1\r\n\xe9", "not UTF-8 at byte 10 (line 2)"),
+        (b"\xff\xfe" + "上\n".encode("utf-16-le") + b"a", "not UTF-16-LE at byte 6 (line 2)"),
+    ],
+)
+def test_what_is_no_text_is_reported_with_its_location_and_what_to_do(data: bytes, problem: str) -> None:
+    with pytest.raises(ValueError, match=f"^{re.escape(problem)}: save it as UTF-8$"):
+        decode(data)
+
+
+def test_an_empty_file_is_an_empty_text() -> None:
     assert decode(b"") == ""
+
+
+@pytest.mark.parametrize(
+    ("written", "meaning"), [(r"\xc3\xa9", "é"), (r"\303\251", "é"), (r"\xe9", "é"), (r"\xc3\xa9\xe9", "Ã©é"), (r"\\xe9", r"\\xe9")]
+)
+def test_byte_escapes_keep_the_meaning_that_stored_rules_rely_on(written: str, meaning: str) -> None:
+    assert decode_byte_escapes(written) == meaning

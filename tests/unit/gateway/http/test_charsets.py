@@ -29,9 +29,7 @@ def refusal(body: bytes, kind: type) -> str:
         (rb"\ud800", "�"),
         (rb"\uDC00\uD83D\uDE00\ud83d\ud83d\ude00\ude00", "�😀�😀�"),
         (rb"\\ud800\udc00\\\ud800", "\\ud800�\\�"),
-        ("disk 表示".encode("shift_jis"), "disk ��"),  # the second byte of 表 is that of a backslash
-        ('\\"可能\\" 能'.encode("shift_jis"), '"��" �'),
-        ("乗".encode("gbk"), "�"),
+        ("主库".encode("gbk"), "����"),
     ],
 )
 def test_what_is_not_unicode_is_replaced_in_an_output(written: bytes, output: str) -> None:
@@ -48,7 +46,7 @@ def test_outputs_and_notes_are_free_text_in_every_write_of_a_check() -> None:
     assert decode_body(check, AgentCheckBody).notes == "�"
 
 
-@pytest.mark.parametrize("invalid", [b"\xe9", rb"\ud800", b"\x95\\"])
+@pytest.mark.parametrize("invalid", [b"\xe9", rb"\ud800"])
 @pytest.mark.parametrize(
     ("body", "field"),
     [
@@ -76,8 +74,13 @@ def test_the_limit_of_items_holds_in_every_encoding() -> None:
 
 
 def test_a_syntax_error_keeps_its_position() -> None:
-    assert refusal(rb'{"Output":"\\\ud800" x}', TtlBody).endswith("(byte 21)")
-    assert refusal(b'{"Output":"\xe9', TtlBody) == "unexpected EOF"
+    assert refusal(rb'{"Output":"\\\ud800" x}', TtlBody).endswith("(byte 21); the body is not valid UTF-8")
+    assert refusal(b'{"Output":"a', TtlBody) == "unexpected EOF"
+
+
+@pytest.mark.parametrize("written", ["disk 表示".encode("shift_jis"), "乗".encode("gbk")])
+def test_a_character_whose_second_byte_is_a_backslash_is_refused_with_the_cause(written: bytes) -> None:
+    assert refusal(b'{"Output":"%b"}' % written, TtlBody).endswith("; the body is not valid UTF-8")
 
 
 @pytest.mark.parametrize(

@@ -228,16 +228,21 @@ async def test_a_head_request_waits_for_no_body() -> None:
         assert outcome == Outcome(PASSING, f"HTTP HEAD http://127.0.0.1:{port}/: 200 OK Output: ")
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "latin-1"])
-async def test_a_redirect_to_an_unescaped_path_is_followed(encoding: str) -> None:
+async def test_a_redirect_to_an_unescaped_path_is_followed() -> None:
     heads = {b"/": "302 Found\r\nLocation: /voilà", b"/voil%C3%A0": "200 Très bien"}
 
     def answer(request: bytes) -> bytes:
-        return f"HTTP/1.1 {heads.get(request.split()[1], '404 Not Found')}\r\n\r\n".encode(encoding)
+        return f"HTTP/1.1 {heads.get(request.split()[1], '404 Not Found')}\r\n\r\n".encode()
 
     async with answering(answer) as port:
         url = f"http://127.0.0.1:{port}/"
         assert await check(url) == Outcome(PASSING, f"HTTP GET {url}: 200 Très bien Output: ")
+
+
+async def test_a_head_that_is_not_utf8_passes() -> None:
+    async with answering("HTTP/1.1 200 Très bien\r\nServer: Köln\r\n\r\n".encode("latin-1")) as port:
+        url = f"http://127.0.0.1:{port}/"
+        assert await check(url) == Outcome(PASSING, f"HTTP GET {url}: 200 Tr\ufffds bien Output: ")
 
 
 def redirects(code: int) -> Any:

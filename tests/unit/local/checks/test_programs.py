@@ -374,6 +374,6 @@ async def test_the_tls_settings_of_the_agent_do_not_apply_to_the_engine(
         assert await check.run() == Outcome(PASSING, "out\nerr\n")
 
 
-async def test_half_a_character_in_an_argument_is_replaced() -> None:
-    outcome = await ScriptCheck(CheckDefinition(args=("printf", "\ud800 \udcc3\udca9")), 100).run()
-    assert outcome.output == "\ufffd é"
+async def test_undecodable_bytes_of_a_flag_reach_the_program() -> None:
+    outcome = await ScriptCheck(CheckDefinition(args=("printf", "\udcc3\udca9")), 100).run()
+    assert outcome.output == "é"
