@@ -10,6 +10,8 @@ from pathlib import Path
 from typing import Final
 
 LEGAL_FILE: Final = re.compile(r"\.dist-info/(licen[cs]e|copying|notice)", re.IGNORECASE)
+UNDECLARED: Final = {"pyrage": "MIT"}
+"""The libraries that include the text of their licence, but do not name it in their metadata."""
 
 
 @dataclass(frozen=True)
@@ -24,7 +26,7 @@ class Component:
 def report(site_packages: str, conda_prefix: str) -> str:
     groups = {
         "The interpreter in rostra's Debian package and its C libraries, from conda-forge:": list(conda_packages(conda_prefix)),
-        "The Python libraries, with the licences that their metadata states:": list(python_libraries(site_packages)),
+        "The Python libraries, with the licences that they state:": list(python_libraries(site_packages)),
     }
     lines, texts = [], []
     for title, components in groups.items():
@@ -64,7 +66,7 @@ def license_name(library: Distribution) -> str:
         name = ", ".join(names)
         if name not in ("", "UNKNOWN") and "\n" not in name:  # some libraries put the whole text into the field
             return name
-    return ""
+    return UNDECLARED.get(library.name, "")
 
 
 if __name__ == "__main__":

@@ -36,6 +36,7 @@ CORES = {
 """The directories and files that are pure protocol, or maths, or values."""
 NOT_CORES = {
     "common/backup/destinations",  # logs
+    "common/backup/pipe",  # runs a library in a thread
     "common/backup/seal",  # draws keys from the system
     "common/backup/sources",  # reads in a thread
     "common/model/consensus",  # names a type of asyncio

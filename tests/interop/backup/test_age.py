@@ -6,9 +6,11 @@ import subprocess
 import pytest
 
 from rostra.common.backup.archive import BadSnapshot
-from rostra.common.backup.seal import CHUNK_BYTES, TAG_BYTES, new_key, private_keys, recipient_of, seal, unseal
+from rostra.common.backup.seal import new_key, private_keys, recipient_of, seal, unseal
 
 pytestmark = pytest.mark.interop("age", "age-keygen")
+
+CHUNK_BYTES, TAG_BYTES = 64 * 1024, 16
 
 
 def run(*command, data=b""):

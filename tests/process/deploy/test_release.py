@@ -5,6 +5,7 @@ import os
 import re
 import subprocess
 import sys
+from importlib.metadata import distribution
 from pathlib import Path
 from typing import Final
 
@@ -79,6 +80,15 @@ def test_a_library_needs_the_name_and_the_text_of_its_licence(tmp_path: Path, fi
     done = run(tmp_path, f'"{sys.executable}" "$ROOT/deploy/debian/licenses.py" . .')
     assert (done.stderr, done.returncode) == (error, 1 if error else 0)
     assert error or " ".join(done.stdout.split()).endswith(f"lib 1 ISC ==> {info.name}/{file} <== The terms.")
+
+
+def test_the_licence_of_pyrage_is_named_although_its_metadata_lacks_it(tmp_path: Path) -> None:
+    [info] = Path(distribution("pyrage").locate_file("")).glob("pyrage-*.dist-info")
+    (tmp_path / info.name).symlink_to(info)
+    done = run(tmp_path, f'"{sys.executable}" "$ROOT/deploy/debian/licenses.py" . .')
+    assert (done.stderr, done.returncode) == ("", 0)
+    assert " MIT ==> " in " ".join(done.stdout.split())
+    assert "The MIT License" in done.stdout
 
 
 @pytest.mark.parametrize(("file", "error"), [("licenses/COPYING", ""), ("about.json", "lib does not include the text of its licence\n")])

@@ -9,7 +9,7 @@ belong to this cluster and this log.
 """
 
 import zlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Final
 
@@ -85,7 +85,7 @@ class Backup:
         self._to_measure = RecordCapture(state.store) if in_consuls_format else None
         self._autopilot = state.autopilot
 
-    def file(self) -> Iterator[bytes]:
+    def file(self) -> Generator[bytes]:
         """Yields the bytes of the file. Some chunks may be empty, which lets the caller yield to the event loop."""
         writer = ArchiveWriter(self._meta)
         if self._to_measure is None:

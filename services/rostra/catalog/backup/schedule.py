@@ -16,7 +16,7 @@ import logging
 import math
 import time
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import closing, nullcontext, suppress
 from pathlib import Path
 from typing import IO, Final, NamedTuple
 from urllib.parse import quote
@@ -33,14 +33,15 @@ from rostra.catalog.serving.parts import CatalogParts
 from rostra.common.backup.destinations import StoredFile
 from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.schedule import OUTDATED, SEALED_ENDING, BackupReport, file_name, prefix_and_time
-from rostra.common.backup.seal import Decryptor, Encryptor
 from rostra.common.backup.sources import MAX_CLOCK_AHEAD_S
 from rostra.common.files.disk_threads import on_disk
+from rostra.common.first_use import load
 from rostra.common.loop.time_slices import TimeSlice
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.troubles import LOST_CLUSTER
 from rostra.common.telemetry import troubles
 from rostra.errors import NoLeader, NotReady
+lazy from rostra.common.backup.seal import decryptor, new_key, private_keys, seal
 
 log = logging.getLogger("rostra.catalog")
 
@@ -384,7 +385,7 @@ class BackupSchedule:
         time_s = max([now_s, *(each.time_s + 1 for each in earlier if each.time_s < now_s + MAX_CLOCK_AHEAD_S)])
         self._note_change()
         recipient, cluster_secrets = choose_sealing(parts, may_seal=True)
-        name, sealer = file_name(self._prefix, time_s, is_sealed=bool(recipient)), Encryptor(recipient) if recipient else None
+        name = file_name(self._prefix, time_s, is_sealed=bool(recipient))
         backup = Backup(
             parts.driver.state,
             parts.driver.cluster_id,
@@ -393,10 +394,16 @@ class BackupSchedule:
             cluster_secrets=cluster_secrets,
             saved_at=now_s,
         )
+        pieces, one_time_key = backup.file(), ""
+        if recipient:  # the server lacks the private key, so it can verify the file only with a second one, which it never stores
+            await load("the encryption of backups", "rostra.common.backup.seal")
+            one_time_key, one_time_recipient = new_key()
+            pieces = seal(pieces, recipient, one_time_recipient)
         draft = await on_disk(destination.draft, self._prefix)
         try:
-            size = await self._write(sealer.seal(backup.file()) if sealer else backup.file(), draft)
-            await _verify(draft, sealer.reader() if sealer else None)
+            with closing(pieces):
+                size = await self._write(pieces, draft)
+            await _verify(draft, one_time_key)
             await on_disk(destination.publish, draft, name)
         finally:
             await asyncio.wait([on_disk(destination.discard, draft)], timeout=DISCARD_TIMEOUT_S)
@@ -456,20 +463,21 @@ class BackupSchedule:
             metrics.BACKUP_TIME.labels(self._destination.kind).set(report.last_s)
 
 
-async def _verify(draft: IO[bytes], opener: Decryptor | None) -> None:
-    """Verifies the draft by reading it as a restore would. Raises ``BadSnapshot``."""
+async def _verify(draft: IO[bytes], key: str) -> None:
+    """Verifies the draft by reading it as a restore would. ``key`` is empty unless it is encrypted. Raises ``BadSnapshot``."""
     await on_disk(rewind, draft)
     reader, time_slice = SnapshotReader(), TimeSlice()
 
     async def check(data: bytes) -> None:
-        for start in range(0, len(data), CHUNK_BYTES):
-            for _ in reader.feed(data[start : start + CHUNK_BYTES]):
-                if time_slice.is_over():
-                    await time_slice.next()
+        for _ in reader.feed(data):
+            if time_slice.is_over():
+                await time_slice.next()
 
-    while data := await on_disk(draft.read, WRITE_BYTES):
-        for plain in opener.feed(data) if opener else [data]:
-            await check(plain)
-    if opener:
-        await check(opener.finish())
+    with closing(decryptor(private_keys(key))) if key else nullcontext() as pipe:
+        while data := await on_disk(draft.read, WRITE_BYTES):
+            for start in range(0, len(data), CHUNK_BYTES):
+                chunk = data[start : start + CHUNK_BYTES]
+                await check(pipe.feed(chunk) if pipe else chunk)
+        if pipe:
+            await check(pipe.finish())
     reader.finish()

@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections.abc import AsyncIterator
-from contextlib import aclosing
+from contextlib import aclosing, closing
 from functools import partial
 from typing import Any, Final
 
@@ -55,7 +55,7 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
         self, request: snapshot_pb2.SaveSnapshotRequest, context: Any
     ) -> AsyncIterator[snapshot_pb2.SaveSnapshotResponse]:
         consistency = consistency_from_proto(request.consistency)
-        await load("backups", "rostra.catalog.backup.backup", "rostra.common.backup.seal")
+        await load("backups", "rostra.catalog.backup.backup")
         await self._reads.wait(consistency, timeout_s(request.header))
         (await self._reads.caller(request.header, consistency)).require(Resource.ACL, Level.WRITE)  # a backup has all secrets
         recipient, cluster_secrets = self._sealing(may_seal=request.may_seal)
@@ -67,6 +67,8 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
             cluster_secrets=cluster_secrets,
             saved_at=0 if consistency is Consistency.STALE else int(time.time()),
         )
+        if recipient:
+            await load("the encryption of backups", "rostra.common.backup.seal")
         contact = self._leadership.contact(backup.index)
         yield snapshot_pb2.SaveSnapshotResponse(
             description=snapshot_pb2.SnapshotDescription(
@@ -74,12 +76,13 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
             )
         )
         buffer = bytearray()
-        for piece in seal(backup.file(), recipient) if recipient else backup.file():
-            buffer += piece
-            while len(buffer) >= CHUNK_BYTES:
-                yield snapshot_pb2.SaveSnapshotResponse(data=bytes(buffer[:CHUNK_BYTES]))
-                del buffer[:CHUNK_BYTES]
-            await asyncio.sleep(0)
+        with closing(seal(backup.file(), recipient) if recipient else backup.file()) as pieces:
+            for piece in pieces:
+                buffer += piece
+                while len(buffer) >= CHUNK_BYTES:
+                    yield snapshot_pb2.SaveSnapshotResponse(data=bytes(buffer[:CHUNK_BYTES]))
+                    del buffer[:CHUNK_BYTES]
+                await asyncio.sleep(0)
         if buffer:
             yield snapshot_pb2.SaveSnapshotResponse(data=bytes(buffer))
 

@@ -9,7 +9,7 @@ reads them.
 ``record_validation``  validates records before they are restored
 ``reader``             reads the records from a file of either format
 ``schedule``           the gossip tag of scheduled backups, the syntax of their destination, and their names
-``seal``               encrypts a file in the age format, whose keys are written in ``bech32``
+``seal``               encrypts a file in the age format; ``pipe`` feeds the library that does it
 ``destinations``       lists and reads a backup destination: a directory or an S3 bucket
 ``other_files``        distinguishes the files of other programs from corrupt backups
 ``newest``             selects the newest backup at a destination

@@ -23,8 +23,6 @@ from pathlib import Path
 from typing import IO, Final, NamedTuple
 lazy from concurrent.futures import ThreadPoolExecutor
 
-lazy from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
-
 from rostra.common.backup import archive
 from rostra.common.backup.archive import BadSnapshot, read_meta
 from rostra.common.backup.destinations import CONNECTIONS, Bucket, Directory, StoredFile
@@ -33,7 +31,7 @@ from rostra.common.backup.other_files import is_log_or_marker, is_other_archive,
 from rostra.common.backup.schedule import ENDING, SEALED_ENDING, bucket_and_prefix, prefix_and_time
 from rostra.common.text.text_files import decode
 from rostra.errors import BadRequest, RostraError
-lazy from rostra.common.backup.seal import WrongKey, private_keys, recipient_of, unseal
+lazy from rostra.common.backup.seal import PrivateKey, WrongKey, private_keys, recipient_of, unseal
 
 log = logging.getLogger("rostra.agent")
 
@@ -111,7 +109,7 @@ def key_path(key_file: str) -> str:
     return key_file or os.environ.get(KEY_VARIABLE, "")
 
 
-def read_keys(key_file: str) -> list[X25519PrivateKey]:
+def read_keys(key_file: str) -> list[PrivateKey]:
     """Returns the private keys in a key file, which may have any common text encoding."""
     if "AGE-SECRET-KEY-" in key_file.upper():
         raise BadRequest("Error reading the backup key: expected the path of a file, not the key itself")
@@ -124,10 +122,10 @@ class BackupKeys:
 
     def __init__(self, key_file: str) -> None:
         self.path = key_path(key_file)
-        self._keys: list[X25519PrivateKey] = []
+        self._keys: list[PrivateKey] = []
         self._lock = threading.Lock()
 
-    def load(self) -> list[X25519PrivateKey]:
+    def load(self) -> list[PrivateKey]:
         """Returns the keys, or an empty list if no key file is configured."""
         with self._lock:
             if self.path and not self._keys:

@@ -1,12 +1,15 @@
 """Scheduled backups into a directory."""
 
+import asyncio
 import os
+import threading
 from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
 from prometheus_client import REGISTRY
 
+from rostra.catalog.backup import schedule
 from rostra.catalog.backup.retention import DAY_S, files_to_delete, newest_first
 from rostra.catalog.backup.sealing import choose_sealing
 from rostra.common.backup.destinations import StoredFile
@@ -92,6 +95,25 @@ async def test_a_failure_is_reported_and_costs_no_older_backup(server, fault, se
     assert "scheduled backup failed" in caplog.text
     assert await server.after(5) > before
     assert server.schedule.report == BackupReport(HOUR, server.now, mark="", sealed_to=seal_to)
+
+
+@pytest.mark.parametrize("step", [1, 2], ids=["encryption", "verification"])
+async def test_a_cancelled_backup_leaves_no_thread_and_no_file(server, step, monkeypatch):
+    monkeypatch.setattr(schedule, "WRITE_BYTES", 16)
+    server.parts = replace(server.parts, seal_to=RECIPIENT)
+    server.restart()
+    before, started = set(threading.enumerate()), set()
+    attempt = asyncio.create_task(server.schedule.attempt())
+    while len(started) < step:
+        assert not attempt.done()
+        await asyncio.sleep(0)
+        started |= {each for each in set(threading.enumerate()) - before if each.name == "pipe"}
+    attempt.cancel()
+    await asyncio.wait([attempt])
+    for thread in started:
+        thread.join(60)
+        assert not thread.is_alive()
+    assert (attempt.cancelled(), os.listdir(server.directory)) == (True, [])
 
 
 async def test_a_sealed_backup_has_the_secrets_and_replaces_a_plain_one(server):
