@@ -98,7 +98,7 @@ class Cluster:
     async def restore(self) -> None:
         """Takes a backup and restores it."""
         connection = await Connection.open(self.listener(self.leader()))
-        backup = await connection.ask(http("GET", "/v1/snapshot", token=self._site.token))
+        backup = await connection.ask(http("GET", "/v1/snapshot?format=rostra", token=self._site.token))
         await connection.ask(http("PUT", "/v1/snapshot", backup.body, token=self._site.token))
         connection.transport.close()
 

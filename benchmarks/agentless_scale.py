@@ -195,7 +195,7 @@ class Phases:
         async with self._phase("snapshot"):
             leader = await asyncio.to_thread(cluster.leader)
             connection = await Connection.open(cluster.listener(leader))
-            await connection.ask(http("GET", "/v1/snapshot", token=leader.site.token))
+            await connection.ask(http("GET", "/v1/snapshot?format=rostra", token=leader.site.token))
             await asyncio.sleep(2 * TTL_S)
         async with self._phase("redeployment"):
             await fleet.deploy(fleet.replace, random.Random(1).sample(range(fleet.count), fleet.count // 10))

@@ -128,7 +128,7 @@ class Server:
             connection.transport.abort()
 
     async def backup(self) -> bytes:
-        return (await self.ask(http("GET", "/v1/snapshot", token=""))).body
+        return (await self.ask(http("GET", "/v1/snapshot?format=rostra", token=""))).body
 
     async def restore(self, backup: bytes) -> None:
         await self.ask(http("PUT", "/v1/snapshot", backup, token=""))

@@ -71,7 +71,7 @@ DESCRIPTIONS: Final = {
     "revive-role": "Restore the role with this name or ID from the backup; may be repeated.",
     "revive-auth-method": "Restore the auth method with this name from the backup; may be repeated.",
     "revive-binding-rule": "Restore the binding rule with this ID from the backup; may be repeated.",
-    "format": "Snapshot: consul, or rostra (the default without a User-Agent). Metrics: prometheus. Health: text.",
+    "format": "Snapshot: consul (the default) or rostra. Metrics: prometheus. Health: text.",
     "release": "Session ID: release this session's lock.",
     "address": "HOST:PORT of the server in the Raft configuration.",
     "id": "ID of the server in the Raft configuration.",

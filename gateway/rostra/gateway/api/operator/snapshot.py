@@ -43,8 +43,7 @@ class SnapshotEndpoints(EndpointGroup):
 
     async def save(self, request: Request) -> StreamedResponse:
         """Saves a snapshot. With ``stale`` this needs no leader. With ``seal`` it is encrypted, if the cluster encrypts backups."""
-        # The CLI of version 0.2 accepts only rostra's own format. It is recognized by its missing User-Agent.
-        wanted = request.parameters.get("format") or ("consul" if request.headers.get("user-agent") else "rostra")
+        wanted = request.parameters.get("format") or "consul"
         if wanted not in ("consul", "rostra"):
             raise HttpError(400, "Bad request: format must be consul or rostra")
         snapshots = self._backends.snapshots.of(self._remote_datacenter(request))

@@ -37,11 +37,12 @@ async def test_it_is_as_fresh_as_asked(world: World, query: str, consistency: Co
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize(
-    ("query", "agent", "is_consuls"), [("", "", False), ("", "curl", True), ("?format=consul", "", True), ("?format=rostra", "curl", False)]
-)
-async def test_the_format_is_consuls_but_for_the_released_command(world: World, query: str, agent: str, is_consuls: bool) -> None:
-    assert (await world.get(f"/v1/snapshot{query}", headers={"User-Agent": agent} if agent else {})).status == 200
+@pytest.mark.parametrize(("query", "is_consuls"), [("", True), ("?format=consul", True), ("?format=rostra", False)])
+@pytest.mark.parametrize("headers", [{}, {"User-Agent": "curl"}])
+async def test_the_format_is_consuls_unless_the_request_names_another(
+    world: World, query: str, headers: dict[str, str], is_consuls: bool
+) -> None:
+    assert (await world.get(f"/v1/snapshot{query}", headers=headers)).status == 200
     assert world.snapshots.in_consuls_format is is_consuls
     assert (await world.get("/v1/snapshot?format=other")).status == 400
 
