@@ -255,6 +255,7 @@ def is_set(parameters: Parameters, name: str) -> bool:
 
 
 def node_meta(parameters: Parameters) -> tuple[tuple[str, str], ...]:
-    """Returns the pairs of ``node-meta=KEY:VALUE``, which may be repeated. A node must match all of them."""
+    """Returns the pairs of ``node-meta=KEY:VALUE``, which may be repeated. A node must match all of them. As in Consul, the last value
+    of a key counts."""
     pairs = (text.partition(":") for text in parameters.all("node-meta"))
-    return tuple((key, value) for key, _, value in pairs)
+    return tuple({key: value for key, _, value in pairs}.items())

@@ -134,6 +134,7 @@ async def test_node_meta_narrows_every_list(world: World) -> None:
     fill(world)
     assert names((await world.get("/v1/catalog/nodes?node-meta=rack:2")).json) == ["n2"]
     assert names((await world.get("/v1/catalog/nodes?node-meta=rack:2&node-meta=x:y")).json) == []
+    assert names((await world.get("/v1/catalog/nodes?node-meta=rack:1&node-meta=rack:2")).json) == ["n2"]
     assert names((await world.get("/v1/catalog/service/web?node-meta=rack:1")).json) == ["n1"]
     assert (await world.get("/v1/catalog/services?node-meta=rack:1")).text == '{"web":["B","a"]}'
     assert (await world.get("/v1/catalog/services?node-meta=rack:9")).text == "{}"
