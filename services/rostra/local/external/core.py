@@ -20,6 +20,8 @@ from rostra.local.external.rules import needs_runner
 from rostra.local.records import CheckState, after_run
 
 MAX_CHECKS: Final = 2000
+DEFAULT_INTERVAL_S: Final = 30.0
+"""The interval of a check that has none, as in consul-esm."""
 
 
 class Result(Struct, frozen=True):
@@ -167,7 +169,7 @@ class ExternalState:
         # A check without an output has just been registered.
         if not (check.output or self.discard_output):
             self.overwritten.add(key)
-        elif now - tracked.disputed_at >= max(check.definition.interval_s, INTERVAL_MIN_S):
+        elif now - tracked.disputed_at >= _interval_s(check):
             tracked.disputed_at = now
             self.overwritten.add(key)
 
@@ -188,10 +190,14 @@ class ExternalState:
             self._running.add(key)
             check = self.checks[key].stored
             self.checks[key] = TrackedCheck(check, CheckState(check, check))
-            definition = replace(check.definition, interval_s=max(check.definition.interval_s, INTERVAL_MIN_S))
+            definition = replace(check.definition, interval_s=_interval_s(check))
             # The type is a label of a metric, and a registration may have any text there.
             runs.append((key, replace(check, definition=definition, type=kinds_of(definition)[0].type)))
         return runs
+
+
+def _interval_s(check: Check) -> float:
+    return max(check.definition.interval_s or DEFAULT_INTERVAL_S, INTERVAL_MIN_S)
 
 
 def _update(tracked: TrackedCheck, check: Check) -> None:

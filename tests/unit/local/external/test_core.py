@@ -58,6 +58,12 @@ def test_an_old_result_does_not_undo_what_another_runner_has_written() -> None:
     assert due(state) == []
 
 
+@pytest.mark.parametrize(("given_s", "used_s"), [(0.0, 30.0), (0.01, 1.0), (5.0, 5.0)])
+def test_the_interval_has_a_default_and_a_minimum(given_s: float, used_s: float) -> None:
+    [(_, running)] = ExternalState(300.0, 10).set_node("db", [check(interval_s=given_s)], 0)
+    assert running.definition.interval_s == used_s
+
+
 def test_a_ttl_check_is_left_to_its_program() -> None:
     assert not state_with(replace(check(), definition=CheckDefinition(ttl_s=5))).checks
 
