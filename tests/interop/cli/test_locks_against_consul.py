@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from .conftest import Run, Start
+from .conftest import OURS, Run, Start
 from .http_requests import request
 
 pytestmark = pytest.mark.interop("consul")
@@ -112,6 +112,14 @@ def test_the_program_is_ended_in_the_same_way(
         theirs = end("consul", f"{tmp_path.name}/{secrets.token_hex(4)}")
     assert theirs[2] == 0  # also for half a job
     assert end("rostra", f"{tmp_path.name}/rostra") == (*theirs[:2], 0 if event is None else 2)
+
+
+def test_the_program_inherits_open_files(server: str, consul_path: str, tmp_path: Path) -> None:
+    (tmp_path / "input").write_text("inherited")
+    for program in ([consul_path], OURS):
+        command = shlex.join([*program, "lock", f"-http-addr={server}", "l", "cat <&7"])
+        done = subprocess.run(f"{command} 7<input", shell=True, cwd=tmp_path, capture_output=True, text=True, timeout=60, check=True)
+        assert done.stdout == "inherited"
 
 
 def test_ctrl_c_lets_the_program_clean_up(server: str, start: Start) -> None:

@@ -43,12 +43,13 @@ class Child:
         self._lines = self._socket.makefile("rb")
         try:
             with guard_socket:
+                guard_socket.set_inheritable(True)
                 self._guard = subprocess.Popen(  # noqa: S603
                     [sys.executable, "-I", "-S", GUARD, str(guard_socket.fileno()), str(self._group), str(GRACE_S), *command],
                     bufsize=0,
                     stdin=stdin,
                     env={**os.environ, **variables},
-                    pass_fds=[guard_socket.fileno()],
+                    close_fds=False,  # the child gets what this process inherited, such as a shell's 3<file or <(command)
                     process_group=0,  # a signal to the group of this process must not kill the guard too
                 )
             # The guard sends the child's process ID, or a negative errno. Its next line is the child's exit code.

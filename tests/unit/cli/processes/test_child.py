@@ -168,11 +168,20 @@ def test_a_signal_of_the_program_to_its_parent_reaches_the_command() -> None:
 
 def test_the_program_inherits_nothing_of_the_guard(capfd: pytest.CaptureFixture[str]) -> None:
     command = ["sh", "-c", "ls /proc/$$/fd; exec grep -E 'SigBlk|SigIgn' /proc/self/status"]
-    subprocess.run(command, stdin=subprocess.DEVNULL, check=True)
+    subprocess.run(command, stdin=subprocess.DEVNULL, close_fds=False, check=True)
     direct = capfd.readouterr().out
     with Child(command, {}, stdin=subprocess.DEVNULL) as started:
         started.wait()
     assert capfd.readouterr().out == direct
+
+
+def test_the_program_inherits_the_files_that_the_command_inherited() -> None:
+    reader, writer = os.pipe()
+    os.set_inheritable(writer, True)
+    with open(reader) as file:
+        with open(writer, "w"), Child(["sh", "-c", f"echo inherited > /dev/fd/{writer}"], {}, stdin=None) as started:
+            assert started.wait() == 0
+        assert file.read() == "inherited\n"
 
 
 @pytest.mark.parametrize(("script", "code"), [("exit 3", 3), ("test $(wc -c) = 5000000", 0)])
