@@ -77,6 +77,8 @@ def _unpack(version: str, directory: Path) -> None:
     with tarfile.open(fileobj=BytesIO(archive.stdout)) as files:
         files.extractall(directory)
     with (directory / "services/rostra/__init__.py").open("a") as package:
+        if not package.tell():  # the first release has no such file, so this one must find the other source roots
+            package.write("__path__ = __import__('pkgutil').extend_path(__path__, __name__)")
         package.write(MEMFD_CREATE)
 
 
