@@ -85,8 +85,8 @@ def test_the_index_names_every_page() -> None:
 
 
 def test_old_versions_appear_only_in_the_upgrade_notes() -> None:
-    # The wire format names versions of memberlist, and a benchmark the version that it measured.
-    exempt = ("docs/reference/upgrade-notes", "docs/design/gossip-wire.md", "docs/benchmarks/")
+    # The wire format names versions of memberlist, a benchmark the version that it measured, and versions.md those that stored data.
+    exempt = ("docs/reference/upgrade-notes", "docs/design/versions.md", "docs/design/gossip-wire.md", "docs/benchmarks/")
     pages = [name for name in texts() if name.endswith(".md") and name.startswith(("docs/", "deploy/", "examples/"))]
     mentions = [(name, found[0]) for name in pages for found in RELEASE.finditer(texts()[name]) if not VERSION.startswith(f"{found[1]}.")]
     assert "docs/reference/upgrade-notes.md" in dict(mentions)
