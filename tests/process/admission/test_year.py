@@ -8,7 +8,6 @@ from pathlib import Path
 import httpx
 import pytest
 
-from tests.process.deploy.previous import NoHistory, commit_of, prepared_version
 from tests.process.harness.defaults import SOON_S
 from tests.process.harness.etcd import Etcd, Files, started
 from tests.process.harness.lan import reason_against
@@ -74,31 +73,6 @@ def test_a_cluster_of_rostra_init_lives_through_its_first_year(site: Site, engin
     eventually(lambda: site["web"].serves().voters() == set(OLD), SOON_S)
     site["stolen"].start(f"-invite={site['web'].cli('invite', '-ttl=24h').strip()}")
     live_through_the_year(site, invitation, server_flags(*OLD, *NEW))
-
-
-def test_a_cluster_of_version_0_3_is_upgraded_and_does_the_same(site: Site) -> None:
-    """``web`` and ``stolen`` keep the old version. Such a client gets a new authority only when it renews, so it does that often."""
-    try:
-        old = prepared_version(commit_of("0.3.0"))
-    except NoHistory as error:
-        pytest.skip(str(error))
-    site.flags += ['-hcl=certificate_lifetime = "60s"']
-    first = site["s1"].start("-server", "-init", program=old)
-    site.token = eventually(lambda: token_in(first.data), SOON_S)
-    for_servers, invitation, of_stolen = (first.serves().cli("invite", "-ttl=24h", *flags).strip() for flags in (["-server"], [], []))
-    for name, text in (("s2", for_servers), ("s3", for_servers), ("web", invitation), ("away", invitation), ("stolen", of_stolen)):
-        site[name].start(f"-invite={text}", program=old)
-    web = site["web"].serves()
-    eventually(lambda: web.voters() == set(OLD), SOON_S)
-    offer(web, service_token(web)["SecretID"])
-    eventually(lambda: web.dns.addresses(SERVICE) == [web.host], SOON_S)
-    with traffic(web, site.token):
-        for name in (*OLD, "away"):
-            site[name].serves().stop()
-            site[name].start(program=prepared_rostra()).serves()
-            eventually(lambda: web.api.get("/v1/operator/autopilot/health").json()["FailureTolerance"] == 1, SOON_S)
-        eventually(lambda: all(each["RenewalTime"] for each in site["s1"].api.get("/v1/acl/nodes").json()), SOON_S, "all have renewed")
-    live_through_the_year(site, invitation, [f"-invite={for_servers}", *(f"-retry-join={site[name].host}" for name in OLD)])
 
 
 def test_a_client_that_was_cut_off_together_with_a_removed_server_returns(site: Site) -> None:

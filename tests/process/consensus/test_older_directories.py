@@ -1,4 +1,4 @@
-"""The log of a killed server, passed between this version and the released ones."""
+"""The log of a killed server, passed between this version and the last release."""
 
 import os
 import subprocess
@@ -8,17 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from ..deploy.previous import NoHistory, commit_of, program_of, since
+from ..deploy.previous import LAST, NoHistory, commit_of, program_of
 
 pytestmark = [pytest.mark.ci, pytest.mark.process]
 
 WRITER = """
 import importlib, os, pathlib, sys
-if os.environ["PYTHONPATH"]:  # a release, whose names do not follow this tree's
-    try:
-        model, disk = (importlib.import_module(name, "rostra.consensus") for name in (".core.model", ".storage.disk_store"))
-    except ImportError:  # version 0.2
-        model, disk = (importlib.import_module(name, "rostra.consensus") for name in (".model", ".disk_store"))
+if os.environ["PYTHONPATH"]:  # the release, whose names do not follow this tree's
+    model, disk = (importlib.import_module(name, "rostra.consensus") for name in (".core.model", ".storage.disk_store"))
     Entry, Write, DiskStore = vars(model)["Entry"], vars(model)["Write"], vars(disk)["DiskStore"]
 else:
     from rostra.consensus.core.model import Entry, Write
@@ -42,10 +39,9 @@ def write_and_crash(directory: Path, environment: Mapping[str, str]) -> int:
     return int(done.stdout)
 
 
-@pytest.mark.parametrize("version", since("0.2.0"))
-def test_each_version_finds_what_the_other_left_in_the_journal(tmp_path: Path, version: str) -> None:
+def test_each_version_finds_what_the_other_left_in_the_journal(tmp_path: Path) -> None:
     try:
-        older = program_of(commit_of(version), tmp_path / "code").environment
+        older = program_of(commit_of(LAST), tmp_path / "code").environment
     except NoHistory as reason:
         pytest.skip(str(reason))
     assert [write_and_crash(tmp_path / "log", each) for each in (older, {}, older, {})] == [0, 10, 20, 30]

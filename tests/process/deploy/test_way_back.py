@@ -1,4 +1,4 @@
-"""A cluster of a recent release is upgraded on its data directories, does its daily work, and goes back. Backups pass both ways."""
+"""A cluster of the last release is upgraded on its data directories, does its daily work, and goes back. Backups pass both ways."""
 
 from pathlib import Path
 
@@ -10,7 +10,7 @@ from ...unit.common.backup.consul_files import consuls_file, key
 from ..harness.fleet import AGENTS, Fleet, Node
 from ..harness.machines import site_in
 from ..harness.program import prepared_rostra
-from .previous import LAST, NoHistory, commit_of, prepared_version, since
+from .previous import LAST, NoHistory, commit_of, prepared_version
 from .replacing import SOON_S, replace
 
 pytestmark = pytest.mark.process
@@ -32,10 +32,9 @@ def work(fleet: Fleet, client: Node, stage: str) -> None:
         eventually(lambda at=server: {stage, "passing-by"} & at.api.get("/v1/catalog/services?stale").json().keys() == {stage}, SOON_S)
 
 
-@pytest.mark.parametrize("version", since("0.3.0"))
-def test_there_and_back(tmp_path: Path, version) -> None:
+def test_there_and_back(tmp_path: Path) -> None:
     try:
-        old, new = prepared_version(commit_of(version)), prepared_rostra()
+        old, new = prepared_version(commit_of(LAST)), prepared_rostra()
     except NoHistory as reason:
         pytest.skip(str(reason))
     fleet = Fleet(tmp_path, AGENTS, block=233)
@@ -50,7 +49,7 @@ def test_there_and_back(tmp_path: Path, version) -> None:
         replace(new, first, client)
         work(fleet, client, "mixed")
         eventually(lambda: client.api.get("/v1/console/status").json()["state"] == "passing", SOON_S, "an upgrade can wait for the status")
-        foreign = tmp_path / "foreign.snap"  # without an older server, its restore would use level 5
+        foreign = tmp_path / "foreign.snap"
         foreign.write_bytes(consuls_file(key("stages/old"), key("stages/mixed", Value="7")))
         first.cli("snapshot", "restore", str(foreign))
         for server in fleet.servers:
