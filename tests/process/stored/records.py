@@ -252,7 +252,8 @@ def of_agent(stage: str) -> Iterator[Record]:
 
     check, result = f"lasting-{stage}", {"Status": "warning", "Output": "slow"}
     writes = _requests(("PUT /v1/agent/check/register", {"Name": check, "TTL": CENTURY}), (f"PUT /v1/agent/check/update/{check}", result))
-    yield Record("/v1/agent/checks", {check: result}, writes, since="0.2.0")  # 0.1 accepts no TTL above ten years
+    # Its status is not expected, because a stored heartbeat lasts at most ten years. 0.1 refuses a longer TTL.
+    yield Record("/v1/agent/checks", {check: {"Name": check, "Type": "ttl"}}, writes, since="0.2.0")
 
     drained = f"drained-{stage}"
     writes = _requests(
