@@ -307,8 +307,7 @@ NAMES: Final[Mapping[type, Mapping[str, str | tuple[str, Codec] | None]]] = {
         "cleanup_dead_servers": "CleanupDeadServers", "last_contact_threshold_s": ("LastContactThreshold", SECONDS),
         "max_trailing_logs": "MaxTrailingLogs", "min_quorum": "MinQuorum",
         "server_stabilization_time_s": ("ServerStabilizationTime", SECONDS), **_INDEXES,
-        # unused, and a restore with them would need a newer version on all servers
-        "redundancy_zone_tag": None, "upgrade_version_tag": None,
+        "redundancy_zone_tag": "RedundancyZoneTag", "upgrade_version_tag": "UpgradeVersionTag",
     },
 }  # fmt: skip
 """Consul's name for each field, by record type, together with a codec if Consul stores the value in another form. None means that the field

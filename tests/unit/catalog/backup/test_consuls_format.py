@@ -10,7 +10,6 @@ from rostra.common.backup.frames import FRAME_KINDS
 from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.records import ServiceOnNode
 from rostra.common.model.access import AuthMethod, Membership, Policy, SetAccess
-from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.catalog import SERF_HEALTH, HealthStatus, Locality
 from rostra.common.model.commands import encode_command
 from rostra.common.model.key_history import HistoryPrefix, PastChange, VersionStamp
@@ -39,12 +38,6 @@ def indexes(record: KeyValue | None) -> tuple[int, int]:
     return record.create_index, record.modify_index
 
 
-def without_tags(records):
-    """Consul's format leaves out autopilot's tags, which have no effect."""
-    no_tags = {"redundancy_zone_tag": "", "upgrade_version_tag": ""}
-    return [replace(each, **no_tags) if isinstance(each, AutopilotConfiguration) else each for each in records]
-
-
 def test_both_formats_bring_back_every_field_of_every_type() -> None:
     source, own, consuls = every_field(), Book(), Book()
     restore(own, file_of(source))
@@ -53,7 +46,7 @@ def test_both_formats_bring_back_every_field_of_every_type() -> None:
     expected = [replace(each, create_index=1, modify_index=1, **anew.get(type(each), {})) for each in stored(source)]
     expected = [each for each in expected if not isinstance(each, ClusterLink)]  # another cluster's links are never restored
     assert stored(own.state) == expected
-    assert stored(consuls.state) == without_tags(expected)
+    assert stored(consuls.state) == expected
     consuls.state.autopilot = own.state.autopilot
     assert save(consuls.state) == save(own.state)
 
@@ -62,7 +55,7 @@ def test_consuls_format_has_the_indexes_too() -> None:
     source = every_field()
     records = SnapshotReader().read([file_of(source, in_consuls_format=True)])
     node, coordinate, *others = (each.service if isinstance(each, ServiceOnNode) else each for each in records)
-    assert [replace(node, coordinate=coordinate.coordinate), *others] == without_tags(stored(source))
+    assert [replace(node, coordinate=coordinate.coordinate), *others] == stored(source)
 
 
 def test_equal_states_have_equal_bytes() -> None:
