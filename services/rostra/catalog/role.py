@@ -322,7 +322,7 @@ class CatalogRole:
         self.outgoing_links.listen(lambda: parts.datacenters.set_links(self.outgoing_links.all(), self._connect_link))
         self.link_reader = LinkReader(parts, self.outgoing_links, self._settings.max_outgoing_links)
         self.small_reads = SmallReads(parts)
-        self.stream_servicer = CatalogStreamServicer(parts, self._links.connectivity_problem)
+        self.stream_servicer = CatalogStreamServicer(parts, self.members, self._links.connectivity_problem)
         self.in_process_lists = self.stream_servicer.lists.large_reads
         agentless, heartbeats = self._settings.agentless, self.stream_servicer.heartbeats
         self.console_servicer = ConsoleServicer(parts, lambda: self.members.members, heartbeats, agentless)

@@ -26,6 +26,7 @@ from msgspec.structs import replace
 
 from rostra.catalog import metrics
 from rostra.catalog.admission.heartbeats import Heartbeats
+from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.federation.datacenters import RemoteMethod
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.streams.backlog import RESPONSE_OVERHEAD_BYTES
@@ -59,6 +60,7 @@ from rostra.common.model.access import ANONYMOUS_SECRET, digest
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.keys import key_bytes, rule_name
 from rostra.common.model.log_position import LogPosition, Relation
+from rostra.common.model.members import MemberStatus
 from rostra.common.model.secret import bounded_secret
 from rostra.common.model.servers import Datacenter
 from rostra.common.model.topics import KEYS_AND_SESSIONS, Topic, TopicKind, prefix_and_separator, token_topic
@@ -67,6 +69,7 @@ from rostra.common.rpc.hello import TOO_OLD, check_hello, describe, make_hello, 
 from rostra.errors import BadRequest, Busy, NotReady, NotServed, PermissionDenied, Resync, RostraError, UnknownToken
 from rostra.v1 import catalog_pb2, catalog_stream_pb2, catalog_stream_pb2_grpc, common_pb2
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
+from rostra.version import is_too_old
 
 log = logging.getLogger("rostra.catalog")
 
@@ -96,7 +99,8 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
     ``connectivity_problem`` returns why clients should use another server because this catalog cannot reach consensus, or an empty string.
     """
 
-    def __init__(self, parts: CatalogParts, connectivity_problem: Callable[[Contact], str] = lambda contact: "") -> None:
+    def __init__(self, parts: CatalogParts, members: MemberTracker, connectivity_problem: Callable[[Contact], str]) -> None:
+        self._members = members
         self._connectivity_problem = connectivity_problem
         self._parts = parts
         self._identity = parts.identity
@@ -170,8 +174,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
 
     async def Write(self, request_iterator: Any, context: Any) -> AsyncIterator[catalog_stream_pb2.WriteResponse]:
         opening = await first_message(request_iterator)
-        if not opening.takes_progress:
-            self._refuse_old_agent(opening.hello)
+        self._refuse_old_agent(opening.hello, has_fields=opening.takes_progress)
         if self._datacenters.is_remote(opening.hello.datacenter):
             responses = self._forward_to_datacenter(lambda channel: CatalogStreamServiceStub(channel).Write, opening, request_iterator)
             async with aclosing(responses):
@@ -195,8 +198,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
 
     async def Watch(self, request_iterator: Any, context: Any) -> AsyncIterator[catalog_stream_pb2.WatchResponse]:
         opening = await first_message(request_iterator)
-        if not opening.packed_layout:
-            self._refuse_old_agent(opening.hello)
+        self._refuse_old_agent(opening.hello, has_fields=bool(opening.packed_layout))
         if self._datacenters.is_remote(opening.hello.datacenter):
             responses = self._forward_to_datacenter(lambda channel: CatalogStreamServiceStub(channel).Watch, opening, request_iterator)
             async with aclosing(responses):
@@ -281,10 +283,13 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
     def ListTopic(self, request: catalog_stream_pb2.ListTopicRequest, context: Any) -> AsyncIterator[catalog_stream_pb2.ListTopicResponse]:
         return self.lists.ListTopic(request, context)
 
-    def _refuse_old_agent(self, hello: common_pb2.Hello) -> None:
-        """Raises ``NotServed`` if the sender is an agent older than 0.12. Call it for an opening without a field that the agents of 0.12
-        always set. Other clients need not set it."""
-        if may_be_too_old(hello) and hello.role in _AGENT_ROLES:
+    def _refuse_old_agent(self, hello: common_pb2.Hello, *, has_fields: bool) -> None:
+        """Raises ``NotServed`` if the opening or gossip shows that the sender is an agent older than 0.12. ``has_fields`` is whether the
+        opening has what the agents of 0.12 always set. Other clients need not set it."""
+        if not (may_be_too_old(hello) and hello.role in _AGENT_ROLES):
+            return
+        members = (each for each in self._members.named(hello.node.name) if each.tags.get("id") == hello.node.id)
+        if not has_fields or any(each.status is MemberStatus.ALIVE and is_too_old(each.tags.get("build", "")) for each in members):
             reason = f"the {describe(hello):.200} {TOO_OLD}"
             if (now := asyncio.get_running_loop().time()) - self._warned_at >= WARN_EVERY_S:
                 self._warned_at = now

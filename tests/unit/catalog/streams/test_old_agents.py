@@ -9,10 +9,11 @@ from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
 from rostra.version import VERSION
 
 from ..conftest import World
+from ..helpers import ID_1, member
 
 
 def hello(role: str, protocol_max: int = 1) -> dict[str, object]:
-    return {"protocol_min": 1, "protocol_max": protocol_max, "role": role, "node": {"name": "c1"}}
+    return {"protocol_min": 1, "protocol_max": protocol_max, "role": role, "node": {"name": "c1", "id": ID_1}}
 
 
 def stream(world: World, opening: WatchRequest | WriteRequest) -> BidiStream:
@@ -26,6 +27,20 @@ async def test_an_old_agent_is_refused_with_both_versions_and_logged_once(world:
         with pytest.raises(NoLeader, match=reason):
             await stream(world, opening).__aenter__()
     assert [record.reason for record in caplog.records if record.message == "refusing an agent"] == [reason]
+
+
+async def test_an_agent_that_only_gossip_shows_as_old_is_refused_until_it_is_upgraded(world: World) -> None:
+    opening = WatchRequest(hello=hello("gateway"), packed_layout=1)
+    world.gossip.change(member("c1", build="0.11.0"))
+    await world.until(lambda: "c1" in world.role.members.members)
+    with pytest.raises(NoLeader, match=r"older than 0\.12"):
+        await stream(world, opening).__aenter__()
+    async with stream(world, WatchRequest(hello=hello("gateway", protocol_max=2), packed_layout=1)) as despite_its_old_tag:
+        assert despite_its_old_tag.cluster_id
+    world.gossip.change(member("c1", build="0.12.0"))
+    await world.until(lambda: world.role.members.members["c1"].tags["build"] == "0.12.0")
+    async with stream(world, opening) as opened:
+        assert opened.cluster_id
 
 
 @pytest.mark.parametrize(
