@@ -1,6 +1,5 @@
 """AclReplicationService: streams ACL records to secondary datacenters, and reports this datacenter's own replication status. Each *round*
-sends the changes, and then a message with ``complete``, which says that the receiver has all records. A *level* is the version of the log
-commands that the receiver supports."""
+sends the changes, and then a message with ``complete``, which says that the receiver has all records."""
 
 import asyncio
 import contextlib
@@ -9,7 +8,7 @@ from typing import Any, Final
 
 from grpc import aio
 
-from rostra.catalog.acl.copies import REPLICATED_KINDS, for_level_2
+from rostra.catalog.acl.copies import REPLICATED_KINDS
 from rostra.catalog.acl.replica import AccessReplica
 from rostra.catalog.federation.datacenters import in_any_datacenter, stream_in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
@@ -64,7 +63,7 @@ class AclReplicationServicer(Servicer, acl_replication_pb2_grpc.AclReplicationSe
                 caller.require(Resource.ACL, Level.WRITE if request.tokens else Level.READ)
                 if index != self._index:
                     index = self._index
-                    async for message in self._changes(sent, request.level):
+                    async for message in self._changes(sent):
                         yield message
                 yield acl_replication_pb2.WatchAclRecordsResponse(complete=True, index=index)
                 await asyncio.sleep(min(max(MIN_PAUSE_S, PAUSE_FACTOR * (clock() - started_at)), MAX_PAUSE_S))
@@ -95,7 +94,7 @@ class AclReplicationServicer(Servicer, acl_replication_pb2_grpc.AclReplicationSe
     def _index(self) -> int:
         return self._state.topics.of(ACCESS_TOPIC)
 
-    async def _changes(self, sent: SentIndexes, level: int) -> AsyncIterator[acl_replication_pb2.WatchAclRecordsResponse]:
+    async def _changes(self, sent: SentIndexes) -> AsyncIterator[acl_replication_pb2.WatchAclRecordsResponse]:
         """Yields the changes since ``sent``, in messages of about one page each, and updates ``sent``."""
         tables = self._state.store.access
         captured = [(kind, tables.by_kind[kind].capture()) for kind in sent]  # before the first await, so that the tables are consistent
@@ -107,7 +106,7 @@ class AclReplicationServicer(Servicer, acl_replication_pb2_grpc.AclReplicationSe
                     continue
                 sent[kind][key] = record.modify_index
                 if before.get(key) != record.modify_index:
-                    message.records.append(access_record_to_proto(record if level >= 3 else for_level_2(record)))
+                    message.records.append(access_record_to_proto(record))
                     size += message.records[-1].ByteSize()
                 if size >= PAGE_BYTES:
                     yield message
