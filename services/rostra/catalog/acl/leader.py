@@ -18,7 +18,7 @@ from rostra.catalog.acl.first_token import check_first_token, is_bootstrapped, n
 from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.common.files.disk_threads import on_disk
-from rostra.common.model.access import MANAGEMENT_POLICY, AccessKind, BeginAccess, RemoveAccess, SetAccess, Token, digest
+from rostra.common.model.access import MANAGEMENT_POLICY, READ_ONLY_POLICY, AccessKind, BeginAccess, RemoveAccess, SetAccess, Token, digest
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.errors import RostraError
@@ -88,8 +88,9 @@ class AccessLeader:
         try:
             while True:
                 wake.clear()
+                await self._store_read_only_policy()
                 sleep_s = await self._step() if self._leadership.current.is_leader else MAX_SLEEP_S
-                if not await self._store_read_only_policy():
+                if self._lacks_read_only_policy:
                     sleep_s = RETRY_DELAY_S
                 try:
                     async with asyncio.timeout(sleep_s):
@@ -120,14 +121,20 @@ class AccessLeader:
             return MAX_SLEEP_S
         return min(max((tokens.next_expiration_ns - date_ns) / 1e9, RETRY_DELAY_S), EXPIRY_POLL_INTERVAL_S)
 
-    async def _store_read_only_policy(self) -> bool:
-        """Stores the policy if it is missing, and returns whether it is there. Followers do so too, because a leader of 0.12 does not."""
+    @property
+    def _lacks_read_only_policy(self) -> bool:
+        """Whether this server should store the policy. A follower does so too once ACLs are set up, because a leader of 0.12 does not."""
+        policies = self._driver.state.store.access.policies
+        return READ_ONLY_POLICY not in policies and (self._leadership.current.is_leader or MANAGEMENT_POLICY in policies)
+
+    async def _store_read_only_policy(self) -> None:
+        """Stores the policy if it is missing. In a new cluster this write also creates the other built-in records, so that all exist before
+        the first token does."""
         with suppress(RostraError):  # for example, another server was faster
-            if read_only.is_missing(self._driver.state.store.access):
+            if self._lacks_read_only_policy:
                 await self._reads.wait_until_fresh(Consistency.DEFAULT)
-            if read_only.is_missing(self._driver.state.store.access):
+            if self._lacks_read_only_policy:
                 await self._writes.write(SetAccess(read_only.POLICY, create=True))
-        return not read_only.is_missing(self._driver.state.store.access)
 
     async def _remove(self, accessor_ids: Sequence[str], term: int) -> None:
         """Removes the tokens one by one. ``ExpireTokens`` is not used, because it decides by the log's time, which may be ahead."""

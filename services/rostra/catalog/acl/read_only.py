@@ -3,7 +3,7 @@
 from typing import Final
 
 from rostra.catalog.store.access_tables import AccessTables
-from rostra.common.model.access import MANAGEMENT_POLICY, READ_ONLY_POLICY, Policy
+from rostra.common.model.access import READ_ONLY_POLICY, Policy
 from rostra.errors import BadRequest
 
 PREFIX: Final = "builtin/"
@@ -24,11 +24,6 @@ service_prefix "" {
 session_prefix "" { policy = "read" }
 """
 POLICY: Final = Policy(READ_ONLY_POLICY, NAME, "Grants every right to read", RULES)
-
-
-def is_missing(tables: AccessTables) -> bool:
-    """Whether ACLs are set up, but the policy is not stored."""
-    return MANAGEMENT_POLICY in tables.policies and READ_ONLY_POLICY not in tables.policies
 
 
 def check_policy(tables: AccessTables, policy: Policy) -> None:
