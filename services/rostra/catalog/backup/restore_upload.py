@@ -133,9 +133,7 @@ async def restore(
             )
         first, started, reported_at = maker.first_part(state().applied_index), time.perf_counter(), 0.0
         raises_lock_indexes = is_other_log and _can_raise_lock_indexes(reader, state().applied_index)
-        if terms is not None:
-            await _propose(propose, replace(first, frames=compress_frames(b""), terms=terms))
-        number, done = int(terms is not None), 0
+        number, done = 0, 0
         async for frames in spool.parts():
             if time.perf_counter() >= reported_at + PROGRESS_EVERY_S:
                 yield RestoreProgress(done, spool.size)
@@ -144,7 +142,7 @@ async def restore(
             before = state().store.access
             part = replace(first, number=number, frames=frames)
             # The file's last part completes the restore, unless terms or records of virtual nodes must follow in further parts.
-            is_last = done == spool.size and not (terms or state().store.virtual.instances or maker.virtual)
+            is_last = done == spool.size and terms is None and not (state().store.virtual.instances or maker.virtual)
             index = await (_finish(propose, part, state(), ancestors, raises_lock_indexes) if is_last else _propose(propose, part))
             number += 1
     if not is_last:

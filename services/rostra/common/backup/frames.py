@@ -2,7 +2,7 @@
 restores all use this format. No I/O."""
 
 import struct
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from google.protobuf.message import DecodeError
@@ -86,16 +86,6 @@ def from_batch(batch: command_pb2.KeyBatch) -> list[KeyValue]:
     if len(set(map(len, columns))) != 1:
         raise Conflict("the catalog's snapshot has a batch of keys whose lists differ in length")
     return list(map(KeyValue, *columns, strict=True))
-
-
-def encode_keys(keys: Iterable[KeyValue]) -> Iterator[bytes]:
-    """Yields one encoded frame for each key. Reuses one message, which is faster than ``to_frame``."""
-    frame = command_pb2.StateFrame()
-    key = frame.key
-    for record in keys:
-        key.key, key.value, key.flags, key.session, key.lock_index, key.create_index, key.modify_index = astuple(record)
-        data = frame.SerializeToString()
-        yield LENGTH.pack(len(data)) + data
 
 
 def decode_keys(frames: Iterable[bytes]) -> list[KeyValue] | None:
