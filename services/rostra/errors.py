@@ -30,6 +30,7 @@
     ├── Resync                a stream cannot resume: take a new snapshot
     ├── Timeout               the caller's deadline passed
     └── Unsupported           valid, but not supported by this version
+        └── TooOld            a peer runs a release that this one refuses
 
 The *hold time* is how long a request waits for a leader. Invalid bytes from a peer are not among these errors: they are counted and dropped
 where they arrive. A broken invariant is an ``assert`` and terminates the process. ``rostra.common.rpc.status`` has the table that maps each

@@ -29,7 +29,7 @@ from rostra.common.model.troubles import OWN_DIRECTORY
 from rostra.common.part import Part
 from rostra.common.telemetry import troubles
 from rostra.config import Loaded
-from rostra.errors import RostraError
+from rostra.errors import RostraError, TooOld
 lazy from rostra.agent.control import Control
 lazy from rostra.agent.upstream.members import ServersByGossip
 lazy from rostra.consensus.service.engine import Engine
@@ -81,14 +81,18 @@ class NodeIdentity(Part):
         return self._facts.cluster
 
     async def run(self) -> None:
-        """Keeps comparing the facts with gossip's. Returns if they have changed, which stops the process."""
+        """Keeps comparing the facts with gossip's. Returns if they have changed, which stops the process. Raises ``TooOld``."""
         while True:
             if self._is_in_contact:
                 self._seen_at_s = self._own.gossip_heard_at_s
             else:
                 self._facts = replace(self._facts, seen_at_s=max(self._facts.seen_at_s, self._seen_at_s))
-                with contextlib.suppress(RostraError):
+                try:
                     await self._compare_with_gossip()
+                except TooOld:
+                    raise
+                except RostraError:
+                    pass
             if self.search.is_confirmed and not self.has_changed:
                 self._check_log()
             await self._store()

@@ -151,7 +151,7 @@ class IdentitySearch:
         return reported
 
     async def fetch_facts(self) -> NodeFacts:
-        """Returns the facts that gossip reports. Raises ``RostraError`` if gossip does not respond."""
+        """Returns the facts that gossip reports. Raises ``RostraError`` if gossip does not respond, and ``TooOld``."""
         try:
             status = await self.gossip.get_status(RESPONSE_TIMEOUT_S, without_pools=True)
         except Unsupported:  # the name leads to another role

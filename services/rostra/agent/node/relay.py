@@ -173,6 +173,8 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         self._isolation = Isolation(gossip, identity.name, identity.datacenter)
         """Decides when to announce that this node cannot reach any server."""
         self._directory = directory
+        self._too_old: dict[str, str] = {}
+        """The last logged refusal of an old process, by role. Such a process may retry several times a second."""
         self._external_roles = [role for role in (ALL_ROLES if identity.server else CLIENT_ROLES) if role not in own.roles]
         """The roles that this kind of node can have, but that do not run in this process."""
         self._stored = _read(directory / FILE) if directory is not None else {}
@@ -354,7 +356,9 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         """Returns why the process is refused, or an empty string if it is admitted. A duplicate is also reported as a trouble."""
         if is_too_old(process.version):
             text = too_old_message(f"the {process.roles[0]} process on {process.host}", process.version)
-            log.warning("refusing a process", extra={"reason": text})
+            if self._too_old.get(process.roles[0]) != text:
+                self._too_old[process.roles[0]] = text
+                log.warning("refusing a process", extra={"reason": text})
             return text
         for holder in self._roster.processes:
             roles = ", ".join(sorted(SOLE_ROLES.intersection(process.roles, holder.roles)))

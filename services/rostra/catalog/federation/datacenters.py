@@ -34,7 +34,7 @@ from rostra.common.model.servers import Datacenter, DatacenterHealth, is_server,
 from rostra.common.role_clients.gossip import WAN, MemberEvent, Members
 from rostra.common.rpc.first_response import first_response
 from rostra.common.rpc.status import CALL_FAILURES, error_from_failure, error_from_rpc, require_decoded
-from rostra.errors import BadRequest, NoLeader, NoPath, RostraError, TooOld, Unavailable, UnknownOutcome
+from rostra.errors import BadRequest, NoLeader, NoPath, RostraError, Unavailable, UnknownOutcome
 from rostra.version import is_too_old, too_old_message
 from rostra.views.failover.connection import Connection
 from rostra.views.failover.core import Reason
@@ -305,7 +305,7 @@ class DatacenterRouter:
                 return link_route
         remote = next((each for each in await self.list() if each.name.lower() == name), None)
         if remote is None or not remote.servers:
-            raise TooOld(remote.refusal) if remote is not None and remote.refusal else NoPath
+            raise NoPath(f"{NoPath()}: {remote.refusal}") if remote is not None and remote.refusal else NoPath
         route = self._open(remote)
         route.set_servers(remote.servers)
         return route

@@ -207,11 +207,16 @@ class Peers:
 
     async def check_version(self, hello: common_pb2.Hello) -> None:
         """Raises ``TooOld`` unless Raft may exchange messages with the sender of ``hello``, and ``Unavailable`` if that is unknown."""
-        if hello.protocol_max < 2:  # 0.12 sends the same range as the releases before it
-            peer = next((each for each in self.book.members() if each.node_id == hello.node.id), PeerId(hello.node.id, ""))
-            request = consensus_pb2.ConsensusServiceGetStatusRequest()
-            status = await _await_rpc(self._consensus_stub(peer).GetStatus(request, timeout=CALL_TIMEOUT_S, wait_for_ready=True))
-            require_supported(f"server {hello.node.name}", status)
+        if hello.protocol_max >= 2:  # 0.12 sends the same range as the releases before it, so only its status distinguishes it
+            return
+        peer = next((each for each in self.book.members() if each.node_id == hello.node.id), PeerId(hello.node.id, ""))
+        if not self.address(peer):
+            raise Unavailable(f"the address of server {hello.node.name} is unknown")
+        request = consensus_pb2.ConsensusServiceGetStatusRequest()
+        status = await _await_rpc(self._consensus_stub(peer).GetStatus(request, timeout=CALL_TIMEOUT_S, wait_for_ready=True))
+        if status.id.node_id != peer.node_id:
+            raise Unavailable(f"the address of server {hello.node.name} belongs to node {status.id.node_id}")
+        require_supported(f"server {hello.node.name}", status)
 
     def gossip_of(self, peer: PeerId) -> GossipClient:
         """Returns a client that reads the member list of a known server through its server port."""

@@ -298,8 +298,9 @@ class Bootstrapper:
         stores = {server: PeerId(server.node_id, status.id.store_id) for server, status in statuses.items()} | {own: store}
         levels = {stores[server]: status.command_level for server, status in statuses.items()} | {store: self._consensus.command_level}
         eligible = [each for each in servers if each.expect in (self._expect, 0)]
-        for server in statuses.keys() & founders:
-            require_supported(f"server {server.name}", statuses[server])
+        for server in eligible:
+            if server != own:
+                require_supported(f"server {server.name}", statuses[server])
         members = tuple(Member(stores[each], Suffrage.VOTER, each.name, each.address) for each in founders)
         await self._propose(Configuration(str(uuid.uuid4()), members), {stores[each]: each for each in eligible}, levels)
 

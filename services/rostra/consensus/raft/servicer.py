@@ -129,6 +129,7 @@ class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
 
     async def PromiseBootstrap(self, request: raft_pb2.PromiseBootstrapRequest, context: Any) -> raft_pb2.PromiseBootstrapResponse:
         self._check_datacenter(request.hello)
+        await self._check_version(request.hello)
         configuration = configuration_from_proto(request.configuration) if request.HasField("configuration") else None
         earlier, reason = await on_disk(self._bootstrap.promise, configuration, request.expect, request.first_index or 1)
         return raft_pb2.PromiseBootstrapResponse(
