@@ -202,7 +202,7 @@ class NodeKeys:
             raise RostraError(f"{error.filename}: {error.strerror}") from None
 
     def _read_secrets(self) -> ClusterSecrets:
-        """Reads the secrets file. A server admitted by version 0.3 initially lacks it, so the CA files serve as a fallback."""
+        """Reads the secrets file. A server with an old data directory initially lacks it, so the CA files serve as a fallback."""
         try:
             return msgspec.json.decode(self.directory.secrets.read_bytes(), type=ClusterSecrets)
         except FileNotFoundError:

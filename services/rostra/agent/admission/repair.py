@@ -68,7 +68,7 @@ class FileRepair:
         }
         if self._settings.server.enabled:
             readers[directory.authority_key] = public_part
-            if directory.secrets.exists():  # a server admitted by version 0.3 initially lacks this file
+            if directory.secrets.exists():  # a server with an old data directory initially lacks this file
                 readers[directory.secrets] = _parse_secrets
         return [file for file, read in readers.items() if not is_intact(file, read)] + self._corrupt_keyrings()
 

@@ -166,7 +166,7 @@ class AccessReplica:
                     removed, keys = missing(store.access, keys, tokens=settings.copies_tokens), None
                 await self._write(to_remove(store.access, removed), term)
                 removed = []
-                if self._datacenters.is_confirmed(settings.primary):
+                if self._datacenters.is_confirmed(settings.primary):  # the message itself may have been delayed
                     self._on_confirmed(changes.index)
                 elif self._age.is_stale(_now()):
                     self._on_failure(

@@ -1,7 +1,7 @@
 """Publishes the grants (policies and roles) of each watched token as a topic.
 
-A Watch stream follows these topics for the tokens of its subscriptions. A topic's
-*publisher* holds its current entry and notifies its listeners of changes.
+A Watch stream follows these topics for the tokens of its subscriptions. A topic's *publisher* holds its current entry and notifies its
+listeners of changes.
 """
 
 import asyncio

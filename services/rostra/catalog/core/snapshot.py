@@ -227,8 +227,7 @@ class Loader:
         topics = self._state.topics
         topics.load(self._floor, self._topic_indexes)
         topics.forgotten = self._forgotten_topics
-        # The index of SERVICES_WITH_INSTANCES is derived, because snapshots do not have it. Removing an instance also
-        # changes SERVICES.
+        # The index of SERVICES_WITH_INSTANCES is derived, because snapshots do not have it. Removing an instance also changes SERVICES.
         changed = max([topics.of(SERVICES), *(service.modify_index for service in self._state.store.services.values())])
         if changed > topics.forgotten.base:
             topics.changed(changed, (SERVICES_WITH_INSTANCES,))

@@ -10,12 +10,11 @@ would report it. Therefore:
 - Error texts are part of the state, because outcomes are remembered and saved in snapshots. This includes the errors of
   ``command_from_proto``.
 
-A few fields are exempt. ``Check.status_since_ns`` has no level although the released version does not know it, so it may differ between
-catalogs after an upgrade. That is safe as long as it is only displayed: no decision, comparison or size may depend on it. It is therefore
-absent from commands, results and topics, and appears only in snapshots and backups (``record_types``), where an older version skips it. The
-same holds for the wall-clock date from which it is derived (``Moment.date_ns``), and for ``Secrets.dates``. The subject of a remembered
-outcome (a digest of its command, see ``request_ids``) is also only in snapshots. It decides which requests receive the outcome, never what
-is applied.
+A few fields are exempt. ``Check.status_since_ns`` has no level, and old snapshots lack it, so it may differ between the servers' catalogs.
+That is safe as long as it is only displayed: no decision, comparison or size may depend on it. It is therefore absent from commands,
+results and topics, and appears only in snapshots and backups (``record_types``). The same holds for the wall-clock date from which it is
+derived (``Moment.date_ns``), and for ``Secrets.dates``. The subject of a remembered outcome (a digest of its command, see ``request_ids``)
+is also only in snapshots. It decides which requests receive the outcome, never what is applied.
 
 Applying is deterministic, every command has a result, and a refused command changes nothing. The rule holds for all modules that
 apply commands: ``registrations``, ``key_commands``, ``session_commands``, ``query_commands``, ``access_commands``, ``transactions``,

@@ -220,8 +220,7 @@ _WIDE: Final[Mapping[str, Program]] = {
     "opentofu": _WIDE_TERRAFORM,
     "terraform": _WIDE_TERRAFORM,
 }
-"""The permissions of ``-wide``. These rules must not change, because stored policies are compared
-with them."""
+"""The permissions of ``-wide``. These rules must not change, because stored policies are compared with them."""
 
 
 def recipe_of(name: str, flags: Mapping[str, str], agent: AgentAddress, *, is_wide: bool = False) -> Recipe:

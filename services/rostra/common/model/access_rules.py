@@ -108,8 +108,7 @@ def check_access_record(record: AccessRecord) -> None:
 def level_of_record(record: AccessRecord) -> int:
     """Returns the command level (the version of the log format that all servers must understand) that the record's values require.
 
-    A replicated record with a newer template requires no
-    level, because refusing it would block the replication of all others.
+    A replicated record with a newer template requires no level, because refusing it would block the replication of all others.
     """
     match record:
         case Policy():

@@ -153,16 +153,14 @@ class CatalogClient(ServerClient):
         await self._call("AuthorizeOperation", request, RetryPolicy.AT_EACH_SERVER, request_id=request_id, timeout_s=timeout_s)
 
     async def mirror_key_change(self, action: KeyAction | None, key: bytes = b"", *, relay_factor: int = 0) -> KeyChange:
-        """Makes a server apply to the WAN pool the keyring change that was made in the LAN pool. Does nothing without ``action``. Raises
-        ``Unsupported`` if the server is too old."""
+        """Makes a server apply to the WAN pool the keyring change that was made in the LAN pool. Does nothing without ``action``."""
         number = gossip_pb2.KeyAction.ValueType(action.value if action else 0)
         request = catalog_pb2.MirrorKeyChangeRequest(action=number, key_digest=sha256(key).digest(), relay_factor=relay_factor)
         done = (await self._call("MirrorKeyChange", request, RetryPolicy.AT_EACH_SERVER, wait_s=KEYS_TIMEOUT_S if action else 0.0)).result
         return KeyChange(done.members, done.responses, dict(done.errors))
 
     async def mirror_wan_key_change(self, action: KeyAction, key: bytes, *, relay_factor: int = 0) -> KeyChange:
-        """Makes a server apply to its LAN pool the keyring change that was made in the WAN pool. Raises ``Unsupported`` if the server is
-        too old."""
+        """Makes a server apply to its LAN pool the keyring change that was made in the WAN pool."""
         number = gossip_pb2.KeyAction.ValueType(action.value)
         request = catalog_pb2.MirrorWanKeyChangeRequest(action=number, key_digest=sha256(key).digest(), relay_factor=relay_factor)
         done = (await self._call("MirrorWanKeyChange", request, RetryPolicy.AT_EACH_SERVER, wait_s=KEYS_TIMEOUT_S)).result

@@ -21,8 +21,8 @@ PAGE_BYTES: Final = 128 * 1024
 CLIENT_BYTES: Final = 4 << 20
 """The largest message that gRPC clients take by default."""
 RAISED_BYTES: Final = MAX_RESPONSE_BYTES
-"""The largest message that a listener sends. Some unpaged lists have this limit instead of ``CLIENT_BYTES``,
- for clients that have raised their own receive limit."""
+"""The largest message that a listener sends. Some unpaged lists have this limit instead of ``CLIENT_BYTES``, for clients that have
+raised their own receive limit."""
 OTHER_FIELDS_BYTES: Final = 1024
 """The room for the other fields of a response."""
 CHUNK: Final = 16

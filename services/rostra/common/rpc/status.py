@@ -225,7 +225,7 @@ def require_decoded[T](response: T | None) -> T:
 
 
 def _with_reason(code: grpc.StatusCode, text: str, trailers: Iterable[tuple[str, Any]]) -> tuple[tuple[str, Any], ...]:
-    """Adds ``google.rpc.ErrorInfo`` as a trailer, and as the standard detail if there is none yet. Applications written for version 0.6
+    """Adds ``google.rpc.ErrorInfo`` as a trailer, and as the standard detail if there is none yet. Applications may
     rely on ``BadRequest`` or ``RetryInfo`` being the only detail."""
     found = dict(trailers)
     if REASON_KEY not in found:
@@ -287,6 +287,6 @@ def _error_from_status(code: grpc.StatusCode, details: str) -> errors.RostraErro
         case grpc.StatusCode.UNAVAILABLE | grpc.StatusCode.CANCELLED:
             return kind(f"lost contact with the server during the call: connection reset (gRPC: {details})")
         case grpc.StatusCode.UNIMPLEMENTED:
-            return kind(f"the server does not support this call; it may need an upgrade (gRPC: {details})")
+            return kind(f"the server does not support this call; its configuration or version lacks the feature (gRPC: {details})")
         case _:
             return kind(f"the call to the server failed: {details}")

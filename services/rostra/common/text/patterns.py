@@ -92,8 +92,8 @@ def compile_pattern(pattern: str, *, ignore_case: bool = False, has_groups: bool
 
 
 def _to_re2_syntax(found: re.Match[str]) -> str:
-    """Rewrites one part of a pattern in RE2's syntax. Stored templates and binding rules can have five spellings that
-    RE2 refuses or reads differently: ``(?P<any name>a)``, ``{2}`` after nothing, ``a{02}``, ``\\é`` and ``[[:no class:]]``."""
+    """Rewrites one part of a pattern in RE2's syntax. Stored templates and binding rules can have five spellings that RE2 refuses or
+    reads differently: ``(?P<any name>a)``, ``{2}`` after nothing, ``a{02}``, ``\\é`` and ``[[:no class:]]``."""
     part = found[0]
     if found.lastgroup:
         return ("(" if found["name"] else found["opening"]) + ("\\{" if found["brace"] else "")

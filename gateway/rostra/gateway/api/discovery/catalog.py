@@ -204,8 +204,8 @@ class CatalogReads:
             attempts += 1
 
     async def _services_from_catalog(self, request: Request) -> HttpResponse | StreamedResponse | None:
-        """Has the catalog select the services with matching instances, without views. Returns None if the server's version is too old for
-        that."""
+        """Has the catalog select the services with matching instances, without views. Returns None if a link cannot apply the
+        filter."""
         return await self._reads.serve_without_views(self._read_by_catalog(request))
 
     def _read_by_catalog(self, request: Request) -> Read:

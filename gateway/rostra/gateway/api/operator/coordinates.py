@@ -122,7 +122,7 @@ class CoordinateEndpoints(EndpointGroup):
             return await self._backends.gossip.list_coordinates(WAN)
         except BadRequest:  # this agent is not in the WAN pool
             _, coordinates = await self._backends.catalog.describe_wan_pool()
-            if not coordinates:  # nor is the server, or it is too old
+            if not coordinates:  # nor is the server
                 raise
             return coordinates
 

@@ -20,7 +20,7 @@ const MARKS = { up: "passing", reporting: "passing", down: "warning", refused: "
 export function links(page) {
   if (!agent.secure_cluster || page.route.dc !== agent.datacenter || !may(page, "acl")) return false;
   const { response, failure } = page.load("/v1/links", { every_s: POLL_INTERVAL_S });
-  if (failure ? failure.status === 501 : !response?.length) return false; // 501: the servers are too old to have links
+  if (failure ? failure.status === 501 : !response?.length) return false; // 501: this gateway does not manage links
   const content = failure
     ? h("p", null, badge("unknown"), " ", explain(failure))
     : table(columns(), response, (link) => `${link.Direction} ${link.Name}`, { label: t("links.title") });

@@ -3,8 +3,8 @@
 A stream is *retired* when it accepts no more calls. Calls of the ``URGENT`` methods (session renewals and heartbeats) overtake the others.
 If a call's responses are too large for its result, the result has a *ticket*: a handle with which the client fetches the rest.
 
-While no batch stream is open, the caller makes direct calls. So a failing connection sees only direct
-calls, whose errors say whether they reached the server.
+While no batch stream is open, the caller makes direct calls. So a failing connection sees only direct calls, whose errors say whether they
+reached the server.
 """
 
 import asyncio
