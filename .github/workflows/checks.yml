@@ -52,10 +52,9 @@ jobs:
         # Each night, this job runs every stage of .ci/run full except "newest", and new seeds.
         stage: >-
           ${{ fromJSON(github.event_name == 'schedule'
-          && '["static", "site", "quick", "unit", "samples", "released", "faults", "security", "operations", "sequences", "process",
-          "interop", "sdks", "locks", "browser", "containers", "matrix", "chart", "workloads", "package", "slow_clock", "released_all",
-          "seeds"]'
-          || '["static", "site", "quick", "unit", "samples", "released"]') }}
+          && '["static", "site", "quick", "unit", "samples", "faults", "security", "operations", "sequences", "process", "interop",
+          "sdks", "locks", "browser", "containers", "matrix", "chart", "workloads", "package", "slow_clock", "seeds"]'
+          || '["static", "site", "quick", "unit", "samples"]') }}
     steps:
       - uses: actions/checkout@v7
         with:

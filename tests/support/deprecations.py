@@ -1,6 +1,6 @@
 """The warnings that fail a test only with ``--strict-deprecations``, which the stage ``newest`` gives.
 
-A deprecated call still works. Elsewhere, such a warning would fail the tests of a released version after each renewal of the lock file.
+A deprecated call still works. Elsewhere, such a warning would fail unrelated tests after each renewal of the lock file.
 """
 
 CATEGORIES = ("DeprecationWarning", "PendingDeprecationWarning", "FutureWarning", "cryptography.utils.CryptographyDeprecationWarning")
