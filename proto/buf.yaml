@@ -10,8 +10,3 @@ lint:
 breaking:
   use:
     - FILE
-  except: # 0.3.0 has none of these options. tests/unit/cli/test_proto.py holds their values.
-    - FILE_SAME_GO_PACKAGE
-    - FILE_SAME_JAVA_MULTIPLE_FILES
-    - FILE_SAME_JAVA_OUTER_CLASSNAME
-    - FILE_SAME_JAVA_PACKAGE

@@ -1,6 +1,5 @@
 """Metrics, liveness and readiness on ``-metrics-addr``, of an agent and of each role alone."""
 
-from contextlib import suppress
 from pathlib import Path
 
 import httpx
@@ -9,7 +8,6 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from tests.support.waiting import eventually
 
-from .deploy.previous import LAST, NoHistory, commit_of, prepared_version
 from .harness.deployment import HOST, ROLES, Deployment, durable_agent
 from .harness.http import PLAIN
 
@@ -41,37 +39,6 @@ def test_every_role_has_metrics_of_its_own(agent: Deployment) -> None:
     for role in (*ROLES, "views"):
         assert any(name.startswith(f"rostra_{role}_") for name in found), f"no metric of {role}"
     assert [name for name in found if name.startswith("rostra_") and "queue" in name], "no queue depth"
-
-
-def test_no_metric_of_the_last_release_has_lost_its_name(tmp_path):
-    def names(server):
-        texts = {"port": ask(server, "agent", "/metrics").text, "route": server.api.get("/v1/agent/metrics?format=prometheus").text}
-        found = {
-            (source, family.type, each.name)
-            for source, text in texts.items()
-            for family in text_string_to_metric_families(text)
-            for each in (family, *family.samples)
-        }
-        record = server.api.get("/v1/agent/metrics").json()
-        return found | {("json", kind, each["Name"]) for kind in ("Gauges", "Counters", "Samples") for each in record[kind]}
-
-    # With a first index, both load a snapshot. JSON has no lastRestoreDuration before that.
-    old, new = (durable_agent(tmp_path / name, "-hcl=raft_first_index = 1000") for name in ("old", "new"))
-    try:
-        old.program = prepared_version(commit_of(LAST))
-    except NoHistory as reason:
-        pytest.skip(str(reason))
-    try:
-        new.start()
-        old.start()
-        released = names(old)
-        assert len(released) > 500
-        with suppress(AssertionError):  # the last line names those that are missing
-            eventually(lambda: names(new) >= released, 20.0, "all names are there")
-        assert released - names(new) == set()
-    finally:
-        old.stop()
-        new.stop()
 
 
 def test_only_methods_that_were_called_have_series_of_their_duration(agent):

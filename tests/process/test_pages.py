@@ -1,22 +1,18 @@
 """Every command that README and documentation show is run, and shows what they say. See ``pages/page.py`` for how blocks are marked."""
 
 import re
-import shutil
 from pathlib import Path
 
 import pytest
 
-from ..interop.stack.isolation import BINARIES
-from .pages.launch import LIMIT_S, ROOT, play
+from .pages.launch import LIMIT_S, PLAYED_ELSEWHERE, ROOT, needs, play
 from .pages.page import PARTS, blocks, pattern, steps
 
 SCENES = Path(__file__).parent / "pages" / "scenes"
 """Pages that stage a cluster for the steps of a guide, so that the guide need not."""
 PAGES = sorted((ROOT / "README.md", *(ROOT / "docs").rglob("*.md"), *SCENES.glob("*.md")))
 TRANSLATED = {ROOT / "docs" / "tutorial.zh.md": ROOT / "docs" / "tutorial.md"}
-PLAYED_ELSEWHERE = (ROOT / "docs" / "guides" / "operate" / "from-consul.md", ROOT / "docs" / "guides" / "use" / "spring.md")
-"""By tests/interop/migration, under Vault and Nomad, and by tests/interop/sdks, which has Maven."""
-PLAYED = [page for page in PAGES if page not in (*TRANSLATED, *PLAYED_ELSEWHERE) and any(True for _ in steps(page))]
+PLAYED = [page for page in PAGES if page not in TRANSLATED and page.name not in PLAYED_ELSEWHERE and any(True for _ in steps(page))]
 IN_CI = {ROOT / "README.md": [pytest.mark.ci], ROOT / "docs" / "tutorial.md": [pytest.mark.ci]}
 COMMANDS = ("sh", "console", "bash")
 
@@ -25,14 +21,9 @@ def named(page: Path) -> str:
     return str(page.relative_to(ROOT))
 
 
-def needs(page: Path) -> list[pytest.MarkDecorator]:
-    return [pytest.mark.interop(shutil.which(step.name, path=BINARIES) or step.name) for step in steps(page) if step.kind == "needs"]
-
-
 @pytest.mark.process
 @pytest.mark.timeout(LIMIT_S + 20)
-@pytest.mark.interop("unshare", "nsenter", "ip", "hostname", "curl", "dig")
-@pytest.mark.parametrize("page", [pytest.param(page, marks=needs(page) + IN_CI.get(page, []), id=named(page)) for page in PLAYED])
+@pytest.mark.parametrize("page", [pytest.param(page, marks=needs(steps(page)) + IN_CI.get(page, []), id=named(page)) for page in PLAYED])
 def test_a_page_is_true(page: Path, tmp_path: Path) -> None:
     play(page, tmp_path)
 

@@ -1,21 +1,38 @@
-"""Sets of facts, and their comparison."""
+"""Sets of facts, and their comparison. A fact is a tuple that reads as a sentence, and starts with the name that it is about."""
+
+from contextlib import suppress
 
 from tests.support.waiting import eventually
 
+from .breaks import covers, listed
+
 SETTLE_S = 15.0
+ADVICE = """\
+Keep what the last release documents. If users gain from a break, add a row with the upgrade step to docs/reference/upgrade-notes.md,
+and put <!-- breaks {kind}: NAME --> into it. NAME is the start of a lost fact."""
 
 
-def assert_kept(released, current):
-    lost = sorted(" ".join(map(str, fact)) for fact in released - current)
-    assert not lost, "\n".join(["These facts of the last release no longer hold:", *lost])
+def assert_kept(kind, released, current):
+    """Fails unless the lost facts are exactly those that the upgrade notes list."""
+    problems = differences(released, current, listed(kind))
+    assert not problems, "\n".join([*problems, ADVICE.format(kind=kind)])
 
 
-def assert_eventually_kept(read_released, read_current):
+def assert_eventually_kept(kind, read_released, read_current):
     """Compares two agents that may still be applying earlier writes."""
-    try:
-        eventually(lambda: read_released() <= read_current(), SETTLE_S)
-    except AssertionError:
-        assert_kept(read_released(), read_current())
+    breaks = listed(kind)
+    with suppress(AssertionError):  # the last line names the differences
+        eventually(lambda: not differences(read_released(), read_current(), breaks), SETTLE_S)
+        return
+    assert_kept(kind, read_released(), read_current())
+
+
+def differences(released, current, breaks):
+    lost = sorted(" ".join(str(part) for part in fact if part != "") for fact in released - current)
+    return [
+        *(f"lost: {fact}" for fact in lost if not any(covers(text, fact) for text in breaks)),
+        *(f"listed as a break, but not lost: {text}" for text in breaks if not any(covers(text, fact) for fact in lost)),
+    ]
 
 
 def json_nodes(value, path=""):

@@ -27,4 +27,4 @@ def facts(program, directory):
 def test_each_released_command_keeps_its_flags(released_program, program, tmp_path):
     released = set(facts(released_program, tmp_path))
     assert released >= {("agent", "exists"), ("kv get", "-recurse", "is a switch"), ("version", "-format", "accepts", "json")}
-    assert_kept(released, set(facts(program, tmp_path)))
+    assert_kept("command", released, set(facts(program, tmp_path)))

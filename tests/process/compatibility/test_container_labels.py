@@ -97,7 +97,7 @@ def compare(released_program, directory, socket):
             agent.start()
         eventually(lambda: has_settled(old), SOON_S, "the release has registered the containers")
         assert ("mine", ".Tags[]", "is", "b,c") in facts(old)
-        assert_eventually_kept(lambda: facts(old), lambda: facts(new))
+        assert_eventually_kept("label", lambda: facts(old), lambda: facts(new))
 
 
 async def test_released_labels_give_the_same_instances_and_checks(released_program, tmp_path):

@@ -10,6 +10,7 @@ from tests.support.waiting import eventually
 from ..harness.defaults import SOON_S
 from .agents import PATH_VALUES, READS, secure_server, write_records
 from .facts import assert_eventually_kept, assert_kept, json_nodes
+from .release import MANUAL, found_in
 
 pytestmark = [pytest.mark.ci, pytest.mark.process]
 
@@ -21,7 +22,7 @@ NOT_READ = {
     "/v1/snapshot",
     "/v1/agent/monitor",  # endless streams
     "/v1/console/watch",
-    "/v1/agent/metrics",  # tests/process/test_metrics.py compares these
+    "/v1/agent/metrics",  # test_metrics.py compares these
     "/v1/openapi.json",  # the names of its schemas are internal
 }
 
@@ -97,28 +98,35 @@ def response_facts(request, response):
                 yield request, path, "has the type", JSON_TYPES[type(value)]
 
 
-def read_facts(server, requests, ids):
-    return {fact for request in requests for fact in response_facts(request, server.api.get(request.format_map(PATH_VALUES | ids)))}
+def all_response_facts(server, requests, writes, ids):
+    reads = {f"GET {request}": server.api.get(request.format_map(PATH_VALUES | ids)) for request in requests}
+    return {fact for request, response in (writes | reads).items() for fact in response_facts(request, response)}
+
+
+def is_promised(fact, known_names):
+    """The console's routes have many fields that only its own pages read. The others are Consul's, or the release's commands read them."""
+    request, path = fact[:2]
+    return not request.startswith("GET /v1/console/") or known_names.issuperset(re.findall(r"\.(\w+)", path))
 
 
 def test_each_released_route_keeps_its_parameters_and_body(old, new):
     released = set(route_facts(old))
     assert ("GET /v1/kv/{}?recurse", "exists") in released
     assert ("PUT /v1/catalog/register application/json .Service.Port", "accepts the type", "integer") in released
-    assert_kept(released, set(route_facts(new)))
+    assert_kept("route", released, set(route_facts(new)))
 
 
-def test_each_released_response_keeps_its_fields(old, new):
-    old_writes, old_ids = write_records(old.api)
-    new_writes, new_ids = write_records(new.api)
-    assert_kept(
-        {fact for request, response in old_writes.items() for fact in response_facts(request, response)},
-        {fact for request, response in new_writes.items() for fact in response_facts(request, response)},
-    )
-
+def test_each_released_response_keeps_its_fields(release, old, new):
+    old_records, new_records = write_records(old.api), write_records(new.api)
     paths = old.api.get("/v1/openapi.json").json()["paths"]
     requests = [request for path in paths.keys() - NOT_READ if "get" in paths[path] for request in READS.get(path, [path])]
+    known_names = found_in(release, r'[`"](\w+)[`"]', *MANUAL, "services/rostra/cli/**/*.py")
+
+    def released():
+        return {fact for fact in all_response_facts(old, requests, *old_records) if is_promised(fact, known_names)}
+
     eventually(lambda: old.api.get("/v1/health/service/web?passing").json(), SOON_S, "the catalog has the service")
-    released = read_facts(old, requests, old_ids)
-    assert {fact for fact in released if fact[1] == "has the status" and fact[2] != 200} == set(), "correct agents.py"
-    assert_eventually_kept(lambda: read_facts(old, requests, old_ids), lambda: read_facts(new, requests, new_ids))
+    facts = released()
+    assert ("GET /v1/console/status", ".verdicts[].subject", "exists") in facts
+    assert {fact for fact in facts if fact[1] == "has the status" and fact[2] != 200} == set(), "correct agents.py"
+    assert_eventually_kept("response", released, lambda: all_response_facts(new, requests, *new_records))

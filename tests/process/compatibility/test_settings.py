@@ -1,30 +1,19 @@
-"""The settings of the release, from the generated reference. A static test checks that the reference matches the code."""
+"""The settings and environment variables of the release. A static test checks that the generated reference matches the code."""
 
 import re
-import subprocess
 
 import pytest
 
 from ..deploy.previous import ROOT
 from .facts import assert_kept
+from .release import MANUAL, found_in, names_in, rows
 
 pytestmark = pytest.mark.ci
 
 PAGE = "docs/reference/configuration.md"
 TYPES = {"boolean": r"true|false", "number": r"-?[\d.]+", "duration": r"([\d.]+(ms|s|m|h))+"}
 """The reference has no types, so they are inferred from the defaults."""
-
-
-def rows(page):
-    """Yields the section and the cells of each table row."""
-    for section in page.split("\n## "):
-        title = section.partition("\n")[0]
-        for line in re.findall(r"(?m)^\|(.*`.*)\|$", section):
-            yield title, re.split(r"(?<!\\)\|", line)
-
-
-def names_in(cell):
-    return re.findall(r"`([^`]+)`", cell)
+CAPITALS = r"[A-Z][A-Z\d]*(?:_[A-Z\d]+)+"
 
 
 def setting_facts(names, default, description):
@@ -44,7 +33,8 @@ def setting_facts(names, default, description):
 
 
 def facts(page):
-    for section, cells in rows(page):
+    sections = {text.partition("\n")[0]: text for text in page.split("\n## ")}
+    for section, cells in ((title, cells) for title, text in sections.items() for cells in rows(text)):
         if section == "Accepted, without effect":
             yield from ((name, "is accepted") for name in names_in(cells[1]))
         elif section == "Deprecated keys":
@@ -55,8 +45,18 @@ def facts(page):
             yield from setting_facts(names_in("".join(names)), default, description)
 
 
-def test_each_released_setting_keeps_its_names_and_type(released_commit):
-    page = subprocess.check_output(["git", "-C", ROOT, "show", f"{released_commit}:{PAGE}"], text=True)
-    released = set(facts(page))
+def constants(tree):
+    return found_in(tree, f'"({CAPITALS})"', "services/**/*.py", "gateway/**/*.py")
+
+
+def test_each_released_setting_keeps_its_names_and_type(release):
+    released = set(facts((release / PAGE).read_text()))
     assert released >= {("ROSTRA_NODE_NAME", "sets", "node_name"), ("server", "is a", "boolean"), ("service.port", "is a", "number")}
-    assert_kept(released, set(facts((ROOT / PAGE).read_text())))
+    assert_kept("setting", released, set(facts((ROOT / PAGE).read_text())))
+
+
+def test_each_other_documented_variable_is_still_in_the_source(release):
+    """These have no table in the code. The reasons of gRPC errors are spelt in the same way, and so are checked too."""
+    released = found_in(release, f"[`$]({CAPITALS})", *MANUAL) & constants(release)
+    assert released >= {"CONSUL_HTTP_ADDR", "DOCKER_HOST"}
+    assert_kept("variable", {(name, "exists") for name in released}, {(name, "exists") for name in constants(ROOT)})

@@ -1,6 +1,7 @@
 """Plays a page from a test, in namespaces of its own."""
 
 import os
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -19,6 +20,14 @@ PLAYERS = {"hosts.md": "hosts_scene", "datacenters.md": "datacenters_scene", "jo
 """By page, the module that plays it on a special network, or then goes on with its cluster."""
 NAMESPACE = ("unshare", "--user", "--map-root-user", "--net", "--uts", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")
 LIMIT_S = 600
+PLAYED_ELSEWHERE = ("from-consul.md", "spring.md")
+"""By tests/interop/migration, under Vault and Nomad, and by tests/interop/sdks, which has Maven."""
+
+
+def needs(steps):
+    """Returns the markers for the programs that the steps of a page need."""
+    names = [shutil.which(step.name, path=BINARIES) or step.name for step in steps if step.kind == "needs"]
+    return [pytest.mark.interop("unshare", "nsenter", "ip", "hostname", "curl", "dig", *names)]
 
 
 def play(page, tmp_path, *, examples=ROOT / "examples", variables=None):

@@ -19,7 +19,7 @@ and ``kill`` it can take the place of the text. All machines have the same worki
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -52,8 +52,8 @@ class Block:
     mark: re.Match[str] | None
 
 
-def steps(page: Path) -> Iterator[Step]:
-    """What the marks say, in order."""
+def steps(page: Path, parts: Sequence[Path] = (PARTS,)) -> Iterator[Step]:
+    """What the marks say, in order. A scene comes from the first directory of ``parts`` that has it."""
     for item in _items(page):
         if isinstance(item, Block):
             if item.mark is not None and item.mark["kind"] != "only shown":
@@ -61,19 +61,21 @@ def steps(page: Path) -> Iterator[Step]:
         else:
             line, mark = item
             if mark["kind"] == "scene":
-                yield from (replace(step, line=line) for step in _part(PARTS / page.name, mark["name"]))
+                yield from (replace(step, line=line) for step in _part([directory / page.name for directory in parts], mark["name"]))
             else:
                 yield _step(mark, line, "")
 
 
-def _part(parts: Path, title: str) -> list[Step]:
+def _part(files: Sequence[Path], title: str) -> list[Step]:
     """The steps of one section. Raises ``ValueError`` if it is missing or has none."""
-    lines = parts.read_text().splitlines()
-    start = lines.index(f"## {title}") + 1
-    end = next((number for number, line in enumerate(lines, 1) if number > start and line.startswith("## ")), len(lines) + 1)
-    if found := [step for step in steps(parts) if start < step.line < end]:
-        return found
-    raise ValueError(f"{parts}: {title} has no steps")
+    for file in filter(Path.exists, files):
+        lines = file.read_text().splitlines()
+        if f"## {title}" in lines:
+            start = lines.index(f"## {title}") + 1
+            end = next((number for number, line in enumerate(lines, 1) if number > start and line.startswith("## ")), len(lines) + 1)
+            if found := [step for step in steps(file) if start < step.line < end]:
+                return found
+    raise ValueError(f"{files[0]}: {title} has no steps")
 
 
 def blocks(page: Path) -> list[Block]:
