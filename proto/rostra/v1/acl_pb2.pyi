@@ -384,9 +384,9 @@ class AclToken(_message.Message):
     origin: _builtins.str
     """The primary datacenter, if the record is a copy from there. Set by the server."""
     name: _builtins.str
-    """Free text; it need not be unique. Servers before version 0.3 drop it."""
+    """Free text; it need not be unique."""
     account: _builtins.str
-    """The user who logged in, as ISSUER#SUB; empty: none, or a server ran version 0.4. Set by the server."""
+    """The user who logged in, as ISSUER#SUB; empty: none. Set by the server."""
     @_builtins.property
     def policies(self) -> _containers.RepeatedCompositeFieldContainer[Global___AclLink]:
         """Its policies."""
@@ -477,7 +477,7 @@ class AclMembership(_message.Message):
     epoch: _builtins.int
     """The epoch (generation number) of the cluster secrets that it has."""
     fetches_keys: _builtins.bool
-    """Whether it fetches gossip keys automatically. Agents before version 0.4 do not."""
+    """False if the epoch was stored for a client of version 0.3, which did not fetch the gossip keys of that epoch."""
     is_edge: _builtins.bool
     """Whether it is a DNS or gateway replica, which gets no gossip key. Needs level 6 (see common.proto)."""
     is_link: _builtins.bool
@@ -986,16 +986,14 @@ class CreateInvitationRequest(_message.Message):
     never_expires: _builtins.bool
     """It never expires, and ttl_ns is ignored."""
     for_edges: _builtins.bool
-    """It admits only DNS and gateway replicas. A server before version 0.6 ignores this, so check the invitation in the response."""
+    """It admits only DNS and gateway replicas."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Header."""
 
     @_builtins.property
     def policies(self) -> _containers.RepeatedCompositeFieldContainer[Global___AclLink]:
-        """Policies for the admitted nodes: at most 16, with rules only for services. A server before version 0.5 ignores them, so check the
-        invitation in the response.
-        """
+        """Policies for the admitted nodes: at most 16, with rules only for services."""
 
     def __init__(
         self,
@@ -1055,11 +1053,11 @@ class ListAdmittedNodesRequest(_message.Message):
     AFTER_FIELD_NUMBER: _builtins.int
     ONLY_EDGES_FIELD_NUMBER: _builtins.int
     paged: _builtins.bool
-    """Return one page. If unset, the full list must fit in one message. Servers before version 0.5 always return the full list."""
+    """Return one page. If unset, the full list must fit in one message."""
     after: _builtins.str
     """Pagination cursor: the "next" value from the previous page."""
     only_edges: _builtins.bool
-    """Return only DNS and gateway replicas. A server before version 0.6 ignores this."""
+    """Return only DNS and gateway replicas."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Header."""
@@ -1092,7 +1090,7 @@ class ListAdmittedNodesResponse(_message.Message):
     next: _builtins.str
     """With "paged": the "after" value for the next page. Empty on the last page."""
     lists_policies: _builtins.bool
-    """Whether the nodes include their policies. Unset before version 0.5."""
+    """Always true. Version 0.12 reads the policies only if it is set."""
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___AdmittedNode]:
         """Sorted by name."""
@@ -1485,7 +1483,7 @@ class GetAclRecordResponse(_message.Message):
 
     @_builtins.property
     def expansion(self) -> Global___AclExpansion:
-        """Set for a token with "expanded", by servers of version 0.3 or later."""
+        """Set for a token with "expanded"."""
 
     def __init__(
         self,
@@ -1578,7 +1576,7 @@ class ListAclRecordsRequest(_message.Message):
     with_secrets: _builtins.bool
     """Return tokens with their secrets; "<hidden>" without acl:write."""
     invitations: _builtins.bool
-    """Only tokens that are invitations. Servers before version 0.3 ignore it."""
+    """Only tokens that are invitations."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Header."""
@@ -2026,7 +2024,7 @@ class AclQuestion(_message.Message):
     prefix: _builtins.bool
     """Whether to check every name with this prefix."""
     any_below: _builtins.bool
-    """Whether access to any one name with this prefix is sufficient. Version 0.3 servers check the exact name instead."""
+    """Whether access to any one name with this prefix is sufficient."""
     def __init__(
         self,
         *,

@@ -32,9 +32,7 @@ class WatchAclRecordsRequest(_message.Message):
     tokens: _builtins.bool
     """Whether to include tokens."""
     level: _builtins.int
-    """The command level (see common.proto) that the caller supports. Below 3, tokens are sent without names, and a "/" in a policy name
-    becomes "_".
-    """
+    """The command level (see common.proto) that the caller supports."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Header."""
@@ -67,7 +65,7 @@ class WatchAclRecordsResponse(_message.Message):
     COMPLETE_FIELD_NUMBER: _builtins.int
     INDEX_FIELD_NUMBER: _builtins.int
     complete: _builtins.bool
-    """Whether the receiver now has all records as of "index". Set at least every 10 seconds. Since 0.5, the leader first confirms that the
+    """Whether the receiver now has all records as of "index". Set at least every 10 seconds. The leader first confirms that the
     sender's state is current; if it does not, the stream fails with UNAVAILABLE.
     """
     index: _builtins.int
@@ -175,7 +173,7 @@ class GetAclReplicationResponse(_message.Message):
     error: _builtins.str
     """The reason for that failure. Empty if replication has succeeded since."""
     success_age_ms: _builtins.int
-    """Milliseconds since the last success, by a monotonic clock. 0: there was none, or the server is older than 0.5."""
+    """Milliseconds since the last success, by a monotonic clock. 0: there was none."""
     def __init__(
         self,
         *,

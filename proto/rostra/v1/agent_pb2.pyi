@@ -406,7 +406,7 @@ class ListLocalServicesResponse(_message.Message):
     more: _builtins.bool
     """With "paged": whether more pages follow."""
     next: _builtins.str
-    """With "paged": the "after" value for the next page. Empty on the last page. Agents before version 0.5 set only "more"."""
+    """With "paged": the "after" value for the next page. Empty on the last page."""
     may_hide: _builtins.bool
     """Whether ACLs may have filtered the results, as in ReadMeta."""
     @_builtins.property
@@ -600,7 +600,7 @@ class ListLocalChecksRequest(_message.Message):
     after: _builtins.str
     """Only checks whose ID sorts after this; empty: start with the first."""
     without_check_outputs: _builtins.bool
-    """Omit check output. Filters can still match it. Ignored before version 0.5."""
+    """Omit check output. Filters can still match it."""
     @_builtins.property
     def concerning(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Only the checks of the services with these IDs, and the node's own checks; empty: all."""
@@ -635,7 +635,7 @@ class ListLocalChecksResponse(_message.Message):
     more: _builtins.bool
     """With "paged": whether more pages follow."""
     next: _builtins.str
-    """With "paged": the "after" value for the next page. Empty on the last page. Agents before version 0.5 set only "more"."""
+    """With "paged": the "after" value for the next page. Empty on the last page."""
     may_hide: _builtins.bool
     """Whether ACLs may have filtered the results, as in ReadMeta."""
     @_builtins.property

@@ -19,6 +19,11 @@ if sys.version_info >= (3, 11):
 else:
     from typing_extensions import TypeAlias as _TypeAlias, Never as _Never
 
+if sys.version_info >= (3, 13):
+    from warnings import deprecated as _deprecated
+else:
+    from typing_extensions import deprecated as _deprecated
+
 DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
@@ -103,7 +108,7 @@ class ReportReplicaResponse(_message.Message):
     TAKES_HEARTBEATS_FIELD_NUMBER: _builtins.int
     EXPECTS_PACE_FIELD_NUMBER: _builtins.int
     takes_heartbeats: _builtins.bool
-    """Whether the report's heartbeats were processed. False if the leader, or the server that was called, runs a version before 0.10."""
+    """Whether the report's heartbeats were processed."""
     expects_pace: _builtins.bool
     """The leader expects the next report within a second, and slows the timers of virtual nodes while it is overdue."""
     @_builtins.property
@@ -266,8 +271,16 @@ class SendHeartbeatRequest(_message.Message):
     """IP address of the application, which selects the virtual node; empty: the shared node."""
     sender_address: _builtins.str
     """For the shared node: the apparent IP address of the application, if known."""
-    late_ms: _builtins.int
-    """The heartbeat's age in milliseconds, if its client no longer waits for the response. Such a heartbeat only restarts the TTL."""
+    @_builtins.property
+    @_deprecated("""This field has been marked as deprecated using proto field options.""")
+    def late_ms(self) -> _builtins.int:
+        """Ignored."""
+
+    @late_ms.setter
+    @_deprecated("""This field has been marked as deprecated using proto field options.""")
+    def late_ms(self, value: _builtins.int) -> None:
+        """Ignored."""
+
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, request ID, deadline, trace."""

@@ -985,7 +985,7 @@ class ListDatacentersResponse(_message.Message):
 
     @_builtins.property
     def coordinates(self) -> _containers.RepeatedCompositeFieldContainer[_gossip_pb2.MemberCoordinate]:
-        """Only with wan_pool: the coordinates of the servers, each named NODE.DATACENTER. Servers before version 0.7 send none."""
+        """Only with wan_pool: the coordinates of the servers, each named NODE.DATACENTER."""
 
     def __init__(
         self,
@@ -1166,7 +1166,7 @@ class AutopilotServer(_message.Message):
     stable_since_ns: _builtins.int
     """When healthy last changed, in nanoseconds since 1970; 0: not known."""
     reason: _builtins.str
-    """Human-readable reason why it is unhealthy; empty if it is healthy, or if the leader is older than version 0.3."""
+    """Human-readable reason why it is unhealthy; empty if it is healthy."""
     def __init__(
         self,
         *,
@@ -1552,7 +1552,7 @@ class MirrorKeyChangeResponse(_message.Message):
     RESULT_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def result(self) -> _gossip_pb2.ChangeKeyResponse:
-        """Empty if there was nothing to do. Without an action, members is the size of the WAN pool, including failed servers (since 0.7)."""
+        """Empty if there was nothing to do. Without an action, members is the size of the WAN pool, including failed servers."""
 
     def __init__(
         self,
@@ -1720,7 +1720,7 @@ class ListNodeCoordinatesRequest(_message.Message):
     told_only: _builtins.bool
     """Only coordinates from UpdateCoordinate, without those from gossip."""
     paged: _builtins.bool
-    """Return one page. If unset, the full list must fit in one message. Servers before version 0.5 always return the full list."""
+    """Return one page. If unset, the full list must fit in one message."""
     after: _builtins.str
     """Pagination cursor: the "next" value from the previous page."""
     @_builtins.property
@@ -1860,11 +1860,11 @@ class ListNodesRequest(_message.Message):
     AFTER_FIELD_NUMBER: _builtins.int
     NEAR_FIELD_NUMBER: _builtins.int
     paged: _builtins.bool
-    """Return one page. If unset, the full list must fit in one message. Servers before version 0.5 always return the full list."""
+    """Return one page. If unset, the full list must fit in one message."""
     after: _builtins.str
     """Pagination cursor: the "next" value from the previous page."""
     near: _builtins.str
-    """Sort by round-trip time from this node; "_agent" is the agent that receives the call. Not with "paged". Ignored before version 0.7."""
+    """Sort by round-trip time from this node; "_agent" is the agent that receives the call. Not with "paged"."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, trace."""
@@ -1965,7 +1965,7 @@ class ListServicesRequest(_message.Message):
     PAGED_FIELD_NUMBER: _builtins.int
     AFTER_FIELD_NUMBER: _builtins.int
     paged: _builtins.bool
-    """Return one page. If unset, the full list must fit in one message. Servers before version 0.5 always return the full list."""
+    """Return one page. If unset, the full list must fit in one message."""
     after: _builtins.str
     """Pagination cursor: the "next" value from the previous page."""
     @_builtins.property
@@ -2042,7 +2042,7 @@ class ListInventoryRequest(_message.Message):
     PAGED_FIELD_NUMBER: _builtins.int
     AFTER_FIELD_NUMBER: _builtins.int
     paged: _builtins.bool
-    """Return one page. If unset, the full list must fit in one message. Servers before version 0.5 always return the full list."""
+    """Return one page. If unset, the full list must fit in one message."""
     after: _builtins.str
     """Pagination cursor: the "next" value from the previous page."""
     @_builtins.property
@@ -2306,13 +2306,13 @@ class ListServiceInstancesRequest(_message.Message):
     passing_only: _builtins.bool
     """Only instances whose checks, and those of their node, all pass."""
     paged: _builtins.bool
-    """Return one page. If unset, the full list must fit in one message. Servers before version 0.5 always return the full list."""
+    """Return one page. If unset, the full list must fit in one message."""
     after: _builtins.str
     """Pagination cursor: the "next" value from the previous page."""
     without_check_outputs: _builtins.bool
-    """Omit check output. Filters can still match it. Ignored before version 0.5."""
+    """Omit check output. Filters can still match it."""
     near: _builtins.str
-    """Sort by round-trip time from this node; "_agent" is the agent that receives the call. Not with "paged". Ignored before version 0.7."""
+    """Sort by round-trip time from this node; "_agent" is the agent that receives the call. Not with "paged"."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, trace."""
@@ -2428,11 +2428,9 @@ class WatchServiceInstancesRequest(_message.Message):
     passing_only: _builtins.bool
     """Only instances whose checks, and those of their node, all pass."""
     in_parts: _builtins.bool
-    """Send a long list in several messages: see "more". Unset: one message, and UNIMPLEMENTED if the list takes more than 4 MiB.
-    Ignored before version 0.5.
-    """
+    """Send a long list in several messages: see "more". Unset: one message, and UNIMPLEMENTED if the list takes more than 4 MiB."""
     without_check_outputs: _builtins.bool
-    """Omit check output, and send nothing if only the output changes. Filters can still match it. Ignored before version 0.5."""
+    """Omit check output, and send nothing if only the output changes. Filters can still match it."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, trace."""
@@ -2522,11 +2520,11 @@ class ListNodeServicesRequest(_message.Message):
     node: _builtins.str
     """Name or ID; required."""
     paged: _builtins.bool
-    """Return one page. If unset, the full list must fit in one message. Servers before version 0.5 always return the full list."""
+    """Return one page. If unset, the full list must fit in one message."""
     after: _builtins.str
     """Pagination cursor: the "next" value from the previous page."""
     without_check_outputs: _builtins.bool
-    """Omit check output. Filters can still match it. Ignored before version 0.5."""
+    """Omit check output. Filters can still match it."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, trace."""
@@ -2642,13 +2640,13 @@ class ListChecksRequest(_message.Message):
     state: Global___HealthStatus.ValueType
     """In this state; unspecified: in any state."""
     paged: _builtins.bool
-    """Return one page. If unset, the full list must fit in one message. Servers before version 0.5 always return the full list."""
+    """Return one page. If unset, the full list must fit in one message."""
     after: _builtins.str
     """Pagination cursor: the "next" value from the previous page."""
     without_check_outputs: _builtins.bool
-    """Omit check output. Filters can still match it. Ignored before version 0.5."""
+    """Omit check output. Filters can still match it."""
     near: _builtins.str
-    """Sort by round-trip time from this node; "_agent" is the agent that receives the call. Not with "paged". Ignored before version 0.7."""
+    """Sort by round-trip time from this node; "_agent" is the agent that receives the call. Not with "paged"."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, trace."""

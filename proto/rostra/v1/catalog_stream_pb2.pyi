@@ -23,6 +23,11 @@ if sys.version_info >= (3, 11):
 else:
     from typing_extensions import TypeAlias as _TypeAlias, Never as _Never
 
+if sys.version_info >= (3, 13):
+    from warnings import deprecated as _deprecated
+else:
+    from typing_extensions import deprecated as _deprecated
+
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class _TopicKind:
@@ -58,7 +63,7 @@ class _TopicKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_TopicKind.V
     """Whether a prepared query changed. It has no entries."""
     TOPIC_KIND_KEY_NAMES: _TopicKind.ValueType  # 11
     """The names of all keys with a prefix, named like TOPIC_KIND_KEYS: entries are KeyValue with nothing but the key. The index also grows
-    when a value changes. Servers of version 0.2.0 refuse this kind and the next two.
+    when a value changes.
     """
     TOPIC_KIND_SESSION: _TopicKind.ValueType  # 12
     """One session, named by its ID: the entry is Session, keyed by ID. A snapshot has the index of TOPIC_KIND_SESSIONS."""
@@ -67,7 +72,7 @@ class _TopicKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_TopicKind.V
     TOPIC_KIND_ADDRESS: _TopicKind.ValueType  # 14
     """The instances that have an IP address as their own address, named by its canonical spelling (RFC 5952): entries are Service with only
     ID and name, keyed by node name and service ID in lower case. A snapshot has the index of the last change of any node or instance.
-    Subscribe.once and Keep apply as for a service. Only for a server that has set `finds_addresses`. Since 0.7.
+    Subscribe.once and Keep apply as for a service.
     """
 
 class TopicKind(_TopicKind, metaclass=_TopicKindEnumTypeWrapper):
@@ -100,7 +105,7 @@ TOPIC_KIND_QUERIES: TopicKind.ValueType  # 10
 """Whether a prepared query changed. It has no entries."""
 TOPIC_KIND_KEY_NAMES: TopicKind.ValueType  # 11
 """The names of all keys with a prefix, named like TOPIC_KIND_KEYS: entries are KeyValue with nothing but the key. The index also grows
-when a value changes. Servers of version 0.2.0 refuse this kind and the next two.
+when a value changes.
 """
 TOPIC_KIND_SESSION: TopicKind.ValueType  # 12
 """One session, named by its ID: the entry is Session, keyed by ID. A snapshot has the index of TOPIC_KIND_SESSIONS."""
@@ -109,7 +114,7 @@ TOPIC_KIND_NODE_SESSIONS: TopicKind.ValueType  # 13
 TOPIC_KIND_ADDRESS: TopicKind.ValueType  # 14
 """The instances that have an IP address as their own address, named by its canonical spelling (RFC 5952): entries are Service with only
 ID and name, keyed by node name and service ID in lower case. A snapshot has the index of the last change of any node or instance.
-Subscribe.once and Keep apply as for a service. Only for a server that has set `finds_addresses`. Since 0.7.
+Subscribe.once and Keep apply as for a service.
 """
 Global___TopicKind: _TypeAlias = TopicKind  # noqa: Y015
 
@@ -120,7 +125,7 @@ class _PlaceRelation:
 class _PlaceRelationEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_PlaceRelation.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     PLACE_RELATION_UNSPECIFIED: _PlaceRelation.ValueType  # 0
-    """The client sent no position, or the server does not compare positions."""
+    """The client sent no position."""
     PLACE_RELATION_SAME: _PlaceRelation.ValueType  # 1
     """The log has this entry. The client may resume its topics."""
     PLACE_RELATION_AHEAD: _PlaceRelation.ValueType  # 2
@@ -138,7 +143,7 @@ class PlaceRelation(_PlaceRelation, metaclass=_PlaceRelationEnumTypeWrapper):
     """PlaceRelation is the result of comparing the client's log position with the server's log."""
 
 PLACE_RELATION_UNSPECIFIED: PlaceRelation.ValueType  # 0
-"""The client sent no position, or the server does not compare positions."""
+"""The client sent no position."""
 PLACE_RELATION_SAME: PlaceRelation.ValueType  # 1
 """The log has this entry. The client may resume its topics."""
 PLACE_RELATION_AHEAD: PlaceRelation.ValueType  # 2
@@ -196,7 +201,7 @@ class WriteRequest(_message.Message):
     a request. 0: none.
     """
     takes_progress: _builtins.bool
-    """With Hello: the client accepts WriteResults.progress instead of that BarrierReached. Since 0.4."""
+    """With Hello: the client accepts WriteResults.progress instead of that BarrierReached."""
     @_builtins.property
     def hello(self) -> _common_pb2.Hello:
         """Opens the stream."""
@@ -445,7 +450,7 @@ class Topic(_message.Message):
     """Name of the service, node, state, key, prefix, session or address; empty for lists."""
     with_instances: _builtins.bool
     """For TOPIC_KIND_SERVICES: also resend an entry when an instance of its service changes, but not when the instance's node or checks
-    change. Servers of version 0.2.0 ignore this.
+    change.
     """
     separator: _builtins.bytes
     """For TOPIC_KIND_KEY_NAMES: truncates each name after the first separator that follows the prefix, and removes duplicates. Empty: none."""
@@ -606,15 +611,15 @@ class WatchRequest(_message.Message):
 
     @_builtins.property
     def tokens(self) -> Global___WatchTokens:
-        """Start and stop watching tokens. Only for a server that has set watches_tokens."""
+        """Start and stop watching tokens."""
 
     @_builtins.property
     def keep(self) -> Global___Keep:
-        """Checks whether a cached response is still valid. Only for a server that has set `tells_changes`."""
+        """Checks whether a cached response is still valid."""
 
     @_builtins.property
     def batch(self) -> Global___WatchRequests:
-        """Several requests. Only for a server that has set `batches`."""
+        """Several requests."""
 
     @_builtins.property
     def place(self) -> Global___LogPlace:
@@ -736,18 +741,18 @@ class Subscribe(_message.Message):
     may_share: _builtins.bool
     """Whether the server may use TopicSnapshot.like and TopicDelta.also for this subscription."""
     max_bytes: _builtins.int
-    """The server refuses a large topic with Busy if it estimates that an agent's copy needs more memory than this. 0: no limit. Since 0.5."""
+    """The server refuses a large topic with Busy if it estimates that an agent's copy needs more memory than this. 0: no limit."""
     once: _builtins.bool
     """Makes this a one-shot read: the client needs only the current content of a service or node. The server may then respond with a single
     message that has `once`, and keep no subscription. Otherwise, for example for a large topic, it creates an ordinary subscription.
     """
     consistency: _common_pb2.Consistency.ValueType
     """With `once`: the server responds when its state satisfies this mode, and applies the token's permissions at that time. If it cannot
-    satisfy the mode, it responds without `fresh`. Unspecified: stale. Only for a server that has set `fresh_answers`. Since 0.6.
+    satisfy the mode, it responds without `fresh`. Unspecified: stale.
     """
     mark: _builtins.int
     """With `once`, if not 0: the ID under which the client caches the response. A response with `once` and entries counts as confirmed, as
-    after a Keep with this mark. Only for a server that has set `tells_changes`. Since 0.6.
+    after a Keep with this mark.
     """
     @_builtins.property
     def topic(self) -> Global___Topic:
@@ -780,7 +785,7 @@ Global___Subscribe: _TypeAlias = Subscribe  # noqa: Y015
 @_typing.final
 class Keep(_message.Message):
     """Keep identifies a response for a service or node that the client caches without a subscription. The server responds with a KeptNotice. If
-    that confirms the cached response, one more follows when the topic changes, or when the server stops tracking the response. Since 0.6.
+    that confirms the cached response, one more follows when the topic changes, or when the server stops tracking the response.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -1030,7 +1035,7 @@ Global___Barrier: _TypeAlias = Barrier  # noqa: Y015
 
 @_typing.final
 class Pace(_message.Message):
-    """Pace sets how often the client needs a heartbeat (Contact). It applies until the next Pace. Servers of version 0.2.0 ignore it."""
+    """Pace sets how often the client needs a heartbeat (Contact). It applies until the next Pace."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1081,17 +1086,17 @@ class WatchResponse(_message.Message):
     relation: Global___PlaceRelation.ValueType
     """With Hello: how the client's log position relates to the server's log."""
     watches_tokens: _builtins.bool
-    """With Hello: whether the server knows WatchTokens. Servers of version 0.2.0 have only a topic for each token."""
+    """With Hello: the server understands WatchTokens. Always set, like the five flags below, because agents of 0.12 check them."""
     batches: _builtins.bool
     """With Hello: the server understands WatchRequests and Subscribe.once."""
     fresh_answers: _builtins.bool
-    """With Hello: the server understands Subscribe.consistency. Since 0.6."""
+    """With Hello: the server understands Subscribe.consistency."""
     tells_changes: _builtins.bool
-    """With Hello: the server invalidates cached responses, so it understands Keep and Subscribe.mark. Since 0.6."""
+    """With Hello: the server invalidates cached responses, so it understands Keep and Subscribe.mark."""
     finds_addresses: _builtins.bool
-    """With Hello: the server understands TOPIC_KIND_ADDRESS. Since 0.7."""
+    """With Hello: the server understands TOPIC_KIND_ADDRESS."""
     marks_merged_deltas: _builtins.bool
-    """With Hello: the server sets TopicDelta.merged. Since 0.8."""
+    """With Hello: the server sets TopicDelta.merged."""
     @_builtins.property
     def hello(self) -> _common_pb2.Hello:
         """Accepts the stream, and names the cluster."""
@@ -1142,9 +1147,7 @@ class WatchResponse(_message.Message):
 
     @_builtins.property
     def datacenters(self) -> Global___DatacenterList:
-        """Only for a client that has requested it: with Hello, and with a Contact as soon as the list changes. Absent with Hello: the server is
-        of version 0.3 or older, and the client must call ListDatacenters.
-        """
+        """Only for a client that has requested it: with Hello, and with a Contact as soon as the list changes."""
 
     def __init__(
         self,
@@ -1297,7 +1300,7 @@ class TopicSnapshot(_message.Message):
     started before the Subscribe was sent.
     """
     stamp: _builtins.int
-    """LogPlace.stamp of the entry at the index; 0: unknown, or with `once`. Since 0.9."""
+    """LogPlace.stamp of the entry at the index; 0: unknown, or with `once`."""
     @_builtins.property
     def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicEntry]:
         """In order of key."""
@@ -1348,7 +1351,7 @@ class TopicDelta(_message.Message):
     merged: _builtins.bool
     """Whether it replaces several deltas of a client that was far behind, and omits the values that were overwritten."""
     stamp: _builtins.int
-    """LogPlace.stamp of the entry at the index; 0: unknown. Since 0.9."""
+    """LogPlace.stamp of the entry at the index; 0: unknown."""
     @_builtins.property
     def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicEntry]:
         """Changed and removed entries."""
@@ -1624,9 +1627,11 @@ class MemberClaim(_message.Message):
     as_server: _builtins.bool
     """The node must have been admitted as a server."""
     is_unnamed: _builtins.bool
-    """Whether a trusted CA has signed the key without a node name, as version 0.3 does. Any client's record without a key is then sufficient."""
+    """Whether a trusted CA has signed the key without a node name, as in a certificate that 0.3 has stored. Any client's record without a key
+    is then sufficient.
+    """
     as_link: _builtins.bool
-    """The node must be a link with this key. Without this field, a link's record confirms no claim. Since 0.7."""
+    """The node must be a link with this key. Without this field, a link's record confirms no claim."""
     def __init__(
         self,
         *,
@@ -1830,8 +1835,9 @@ class TrackReplicasRequest(_message.Message):
     is_disconnected: _builtins.bool
     """The replica reaches an admission port, but no server port."""
     @_builtins.property
+    @_deprecated("""This field has been marked as deprecated using proto field options.""")
     def report(self) -> _common_pb2.ConnectedReplica:
-        """Instead of a name: a report that has arrived at a server port."""
+        """Ignored."""
 
     def __init__(
         self,
@@ -1875,7 +1881,7 @@ class TrackReplicasResponse(_message.Message):
 
     @_builtins.property
     def heartbeats(self) -> _common_pb2.HeartbeatHealth:
-        """Missing before version 0.10."""
+        """The state of the heartbeats for virtual nodes."""
 
     def __init__(
         self,

@@ -120,7 +120,7 @@ class Command(_message.Message):
 
     @_builtins.property
     def expire_tokens(self) -> Global___ExpireTokens:
-        """Remove all tokens that have expired at the time of the entry. Only versions before 0.4 propose it."""
+        """Remove all tokens that have expired at the time of the entry. Only stored logs have it."""
 
     @_builtins.property
     def set_query(self) -> Global___SetQuery:
@@ -788,7 +788,7 @@ class AccessSecrets(_message.Message):
 
     @_builtins.property
     def dates(self) -> _secrets_pb2.SecretDates:
-        """Used only for display, so it needs no level. Version 0.4 drops it."""
+        """Used only for display, so it needs no level."""
 
     def __init__(
         self,
@@ -1357,7 +1357,7 @@ class KeyDeletion(_message.Message):
     """Log index."""
     @_builtins.property
     def forgotten(self) -> Global___ForgottenRemovals:
-        """If set, the other fields only repeat the floor, for servers up to 0.5."""
+        """If set, the other fields only repeat the floor."""
 
     def __init__(
         self,
@@ -1511,7 +1511,7 @@ class TopicIndex(_message.Message):
     """Log index."""
     @_builtins.property
     def forgotten(self) -> Global___ForgottenRemovals:
-        """If set, the other fields name a topic that nobody reads, for servers up to 0.5."""
+        """If set, the other fields name a topic that nobody reads."""
 
     def __init__(
         self,
@@ -1541,7 +1541,7 @@ class RememberedResult(_message.Message):
     request_id: _builtins.bytes
     """ID of the request."""
     subject: _builtins.bytes
-    """Digest of what the request did to which records. Empty: unknown, as in snapshots before version 0.3."""
+    """Digest of what the request did to which records. Empty: unknown."""
     @_builtins.property
     def result(self) -> Global___CommandResult:
         """Its first result."""

@@ -3,8 +3,7 @@
 isort:skip_file
 Messages that all contracts share: identity of the sender, request header, consistency, errors.
 
-Levels: "needs level N" means that every server must run rostra 0.N or later, for N from 1 to 7. Level 8 needs 0.11, and level 9
-needs 0.12. Until then, a write that uses the field is refused or, for some service fields, stored without it
+Levels: "needs level N" is the command level of a field in the Raft log. Every supported server understands the levels up to 9
 (docs/design/versions.md#levels).
 """
 
@@ -31,7 +30,7 @@ class _AccessMode:
 class _AccessModeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_AccessMode.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     ACCESS_MODE_UNSPECIFIED: _AccessMode.ValueType  # 0
-    """The sender runs an older version, or does not report its mode. Compatible with every other mode."""
+    """The sender does not report its mode. Compatible with every other mode."""
     ACCESS_MODE_OFF: _AccessMode.ValueType  # 1
     """There is no acl block."""
     ACCESS_MODE_REPORT: _AccessMode.ValueType  # 2
@@ -43,7 +42,7 @@ class AccessMode(_AccessMode, metaclass=_AccessModeEnumTypeWrapper):
     """AccessMode is the ACL mode that a process is configured with."""
 
 ACCESS_MODE_UNSPECIFIED: AccessMode.ValueType  # 0
-"""The sender runs an older version, or does not report its mode. Compatible with every other mode."""
+"""The sender does not report its mode. Compatible with every other mode."""
 ACCESS_MODE_OFF: AccessMode.ValueType  # 1
 """There is no acl block."""
 ACCESS_MODE_REPORT: AccessMode.ValueType  # 2
@@ -127,7 +126,7 @@ class _GatewayPresence:
 class _GatewayPresenceEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_GatewayPresence.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     GATEWAY_PRESENCE_UNSPECIFIED: _GatewayPresence.ValueType  # 0
-    """The server or the leader runs a version before 0.8, or the response does not concern virtual nodes."""
+    """The response does not concern virtual nodes."""
     GATEWAY_PRESENCE_UNKNOWN: _GatewayPresence.ValueType  # 1
     """The leader is new, or did not respond."""
     GATEWAY_PRESENCE_CONNECTED: _GatewayPresence.ValueType  # 2
@@ -139,7 +138,7 @@ class GatewayPresence(_GatewayPresence, metaclass=_GatewayPresenceEnumTypeWrappe
     """GatewayPresence reports whether applications without an agent can reach the leader."""
 
 GATEWAY_PRESENCE_UNSPECIFIED: GatewayPresence.ValueType  # 0
-"""The server or the leader runs a version before 0.8, or the response does not concern virtual nodes."""
+"""The response does not concern virtual nodes."""
 GATEWAY_PRESENCE_UNKNOWN: GatewayPresence.ValueType  # 1
 """The leader is new, or did not respond."""
 GATEWAY_PRESENCE_CONNECTED: GatewayPresence.ValueType  # 2
@@ -200,7 +199,7 @@ class Hello(_message.Message):
     protocol_min: _builtins.int
     """Lowest protocol version that the sender supports; 1 today."""
     protocol_max: _builtins.int
-    """Highest protocol version that the sender supports."""
+    """Highest protocol version that the sender supports; 2 today. Both versions have the same messages."""
     cluster_id: _builtins.str
     """ID (UUID) of the sender's cluster; empty if it does not know one."""
     datacenter: _builtins.str
@@ -381,7 +380,7 @@ class ErrorDetail(_message.Message):
     """Milliseconds to wait before retrying, if the server is busy or the conflict is temporary."""
     request_field: _builtins.str
     """The path of that field in the request, such as "registration.service.port"; empty if the request has no such field. Absent in stream
-    messages, and from servers before version 0.5.
+    messages.
     """
     @_builtins.property
     def tried(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -410,7 +409,7 @@ Global___ErrorDetail: _TypeAlias = ErrorDetail  # noqa: Y015
 
 @_typing.final
 class ConnectedReplica(_message.Message):
-    """ConnectedReplica is a DNS or gateway replica that reports to the leader. Replicas before version 0.8 do not."""
+    """ConnectedReplica is a DNS or gateway replica that reports to the leader."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

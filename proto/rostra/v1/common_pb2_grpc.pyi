@@ -3,8 +3,7 @@
 isort:skip_file
 Messages that all contracts share: identity of the sender, request header, consistency, errors.
 
-Levels: "needs level N" means that every server must run rostra 0.N or later, for N from 1 to 7. Level 8 needs 0.11, and level 9
-needs 0.12. Until then, a write that uses the field is refused or, for some service fields, stored without it
+Levels: "needs level N" is the command level of a field in the Raft log. Every supported server understands the levels up to 9
 (docs/design/versions.md#levels).
 """
 

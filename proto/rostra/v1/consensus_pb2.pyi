@@ -684,7 +684,7 @@ class WatchLeadershipRequest(_message.Message):
     HELLO_FIELD_NUMBER: _builtins.int
     WITH_CONFIGURATION_FIELD_NUMBER: _builtins.int
     with_configuration: _builtins.bool
-    """Also send the configuration. Port 8502, the etcd backend and versions before 0.8 ignore it."""
+    """Also send the configuration. Port 8502 and the etcd backend ignore it."""
     @_builtins.property
     def hello(self) -> _common_pb2.Hello:
         """The client's Hello. Optional on port 8502."""
@@ -773,7 +773,7 @@ class Leadership(_message.Message):
     needed_index: _builtins.int
     """A state that has applied this index is at most last_contact_ms old. This server may not have the entry yet. 0: not reported."""
     has_diverged: _builtins.bool
-    """The cluster has lost entries that this server has committed, so its state is wrong. No leader is named then. Since version 0.12."""
+    """The cluster has lost entries that this server has committed, so its state is wrong. No leader is named then."""
     def __init__(
         self,
         *,
@@ -862,9 +862,7 @@ class ConsensusServiceGetStatusResponse(_message.Message):
     command_level: _builtins.int
     """Highest command level (see common.proto) that this server understands; 0 means 1."""
     ticket_digest: _builtins.bytes
-    """SHA-256 of the metadata "x-rostra-ticket" that this server sends with its calls to the node ticket_for. Empty: a server before version
-    0.3, which sends none.
-    """
+    """SHA-256 of the metadata "x-rostra-ticket" that this server sends with its calls to the node ticket_for."""
     @_builtins.property
     def id(self) -> _raft_pb2.PeerId:
         """This server's Raft identity."""
@@ -879,15 +877,15 @@ class ConsensusServiceGetStatusResponse(_message.Message):
 
     @_builtins.property
     def progress(self) -> Global___ServerProgress:
-        """Whether this server is making progress. Absent: a server before version 0.4."""
+        """Whether this server is making progress."""
 
     @_builtins.property
     def contacts(self) -> Global___ServerContacts:
-        """What this server knows of the other servers. Only with the log in etcd, since version 0.5."""
+        """What this server knows of the other servers. Only with the log in etcd."""
 
     @_builtins.property
     def links(self) -> Global___ServerLinks:
-        """The state of this server's links. Absent: a server before version 0.7."""
+        """The state of this server's links."""
 
     @_builtins.property
     def peers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -1056,7 +1054,7 @@ class ServerProgress(_message.Message):
     cannot_write: _builtins.bool
     """Whether it can store neither entries nor votes."""
     unfit: _builtins.str
-    """The value of hindrance, once it has lasted long enough to make the server unfit. Since version 0.7."""
+    """The value of hindrance, once it has lasted long enough to make the server unfit."""
     def __init__(
         self,
         *,
@@ -1145,7 +1143,7 @@ class GetConfigurationResponse(_message.Message):
 
     @_builtins.property
     def unfit(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """Why a server is unfit to lead, by node ID. Servers that are fit or do not respond are omitted. Since version 0.7."""
+        """Why a server is unfit to lead, by node ID. Servers that are fit or do not respond are omitted."""
 
     def __init__(
         self,
@@ -1180,7 +1178,7 @@ class MemberProgress(_message.Message):
     last_contact_ms: _builtins.int
     """Milliseconds since it last responded."""
     cannot_write: _builtins.bool
-    """Whether it cannot append to its log, because its disk is full. A server before version 0.3 does not report this."""
+    """Whether it cannot append to its log, because its disk is full."""
     @_builtins.property
     def id(self) -> _raft_pb2.PeerId:
         """The member."""

@@ -235,7 +235,7 @@ class ServiceHealth(_message.Message):
     reason_count: _builtins.int
     """How many instances have this reason."""
     failing_in_maintenance: _builtins.int
-    """How many instances in maintenance mode also have a critical check, of their own or of their node. Older servers return 0."""
+    """How many instances in maintenance mode also have a critical check, of their own or of their node."""
     @_builtins.property
     def instances(self) -> Global___StateCounts:
         """Its instances."""
@@ -520,7 +520,7 @@ class CheckHealth(_message.Message):
     runner: _builtins.str
     """For a check of an external node: the node of the agent that it belongs to. Empty: none, or the caller may not read that runner."""
     not_run_reason: _builtins.str
-    """With not_run: a human-readable reason. Empty from servers before version 0.5."""
+    """With not_run: a human-readable reason."""
     def __init__(
         self,
         *,
@@ -593,7 +593,7 @@ class Change(_message.Message):
     """Whether it was removed."""
     @_builtins.property
     def by(self) -> Global___ChangeAuthor:
-        """The author of the change. Absent unless the caller has acl:read, and from a server of version 0.2."""
+        """The author of the change. Absent unless the caller has acl:read."""
 
     def __init__(
         self,
@@ -832,9 +832,7 @@ class GetOverviewResponse(_message.Message):
 
     @_builtins.property
     def maintenance(self) -> _containers.RepeatedCompositeFieldContainer[Global___Problem]:
-        """The services and nodes in the maintenance state, at most 20: services without a usable instance, then nodes, then other services.
-        Older servers return none.
-        """
+        """The services and nodes in the maintenance state, at most 20: services without a usable instance, then nodes, then other services."""
 
     def __init__(
         self,
@@ -1815,7 +1813,7 @@ class AgentlessCounts(_message.Message):
     """Whether a gateway replica is connected. Set only if there are instances."""
     @_builtins.property
     def heartbeats(self) -> _common_pb2.HeartbeatHealth:
-        """Missing without virtual nodes, and if the leader does not respond or runs a version before 0.10."""
+        """Missing without virtual nodes, and if the leader does not respond."""
 
     def __init__(
         self,

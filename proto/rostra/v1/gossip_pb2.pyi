@@ -224,7 +224,7 @@ class GetStatusRequest(_message.Message):
 
     WITHOUT_POOLS_FIELD_NUMBER: _builtins.int
     without_pools: _builtins.bool
-    """Omit the pools, whose counters require a scan of all members. Versions before 0.5 ignore it."""
+    """Omit the pools, whose counters require a scan of all members."""
     def __init__(
         self,
         *,
@@ -262,11 +262,11 @@ class GetStatusResponse(_message.Message):
     build: _builtins.str
     """Build as shown in the member list, for example "0.1.0"."""
     pinned_cluster: _builtins.str
-    """A prefix of the ID of the only cluster that this server's services accept; empty: any. Since 0.10."""
+    """A prefix of the ID of the only cluster that this server's services accept; empty: any."""
     stays_out: _builtins.bool
-    """Whether the node left the LAN pool with stays_out, and has not joined it since. Since 0.11."""
+    """Whether the node left the LAN pool with stays_out, and has not joined it since."""
     joined_cluster: _builtins.str
-    """A prefix of the ID of the cluster that the node has joined, whether it is pinned or not; empty: unknown. Since 0.11."""
+    """A prefix of the ID of the cluster that the node has joined, whether it is pinned or not; empty: unknown."""
     @_builtins.property
     def node(self) -> _common_pb2.NodeIdentity:
         """The node's identity."""
@@ -337,9 +337,7 @@ class PoolStatus(_message.Message):
     encrypted: _builtins.bool
     """Whether packets are encrypted."""
     private_keys: _builtins.bool
-    """Whether the replicated log stores the keys of both pools. If so, ListKeys and ChangeKey call SecretsService with the caller's token.
-    Since 0.4.
-    """
+    """Whether the replicated log stores the keys of both pools. If so, ListKeys and ChangeKey call SecretsService with the caller's token."""
     @_builtins.property
     def stats(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """Counters by Serf's names (members, failed, left, health_score, member_time, event_time, query_time, …), as in "rostra info"."""
@@ -382,7 +380,7 @@ class ListMembersRequest(_message.Message):
     after: _builtins.str
     """Only members whose name sorts after this; empty: start with the first."""
     name: _builtins.str
-    """Only the member with this name; empty: all. Older agents ignore it."""
+    """Only the member with this name; empty: all."""
     def __init__(
         self,
         *,
@@ -416,7 +414,7 @@ class ListMembersResponse(_message.Message):
     more: _builtins.bool
     """With "paged": whether more pages follow."""
     next: _builtins.str
-    """With "paged": the "after" value for the next page. Empty on the last page. Agents before version 0.5 set only "more"."""
+    """With "paged": the "after" value for the next page. Empty on the last page."""
     may_hide: _builtins.bool
     """Whether ACLs may have filtered the results, as in ReadMeta."""
     @_builtins.property
@@ -452,7 +450,7 @@ class WatchMembersRequest(_message.Message):
     pool: Global___Pool.ValueType
     """Which pool; default LAN."""
     heartbeats: _builtins.bool
-    """Send an empty message every second while nothing changes. Versions before 0.8 ignore it."""
+    """Send an empty message every second while nothing changes."""
     @_builtins.property
     def hello(self) -> _common_pb2.Hello:
         """The client's Hello."""
@@ -693,10 +691,10 @@ class LeaveRequest(_message.Message):
     """Which pool; unspecified: both, at the same time."""
     stays_out: _builtins.bool
     """Stay out of the pool at every later start, until an explicit join, as after "rostra leave". If false, as after Ctrl-C, a server rejoins
-    at its next start. Since 0.11.
+    at its next start.
     """
     keeps_cluster: _builtins.bool
-    """The server is still a member of Raft, so it keeps its pinned cluster. Since 0.11."""
+    """The server is still a member of Raft, so it keeps its pinned cluster."""
     def __init__(
         self,
         *,
@@ -1093,7 +1091,7 @@ class ListKeysRequest(_message.Message):
     """Query this node only."""
     @_builtins.property
     def only(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """If not empty, the query goes directly to these members, which do not pass it on. Since 0.4."""
+        """If not empty, the query goes directly to these members, which do not pass it on."""
 
     def __init__(
         self,
@@ -1232,7 +1230,7 @@ class ChangeKeyRequest(_message.Message):
     """Number of members through which each response is also relayed, 0 to 5."""
     @_builtins.property
     def only(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """If not empty, the query goes directly to these members, which do not pass it on. Since 0.4."""
+        """If not empty, the query goes directly to these members, which do not pass it on."""
 
     def __init__(
         self,
@@ -1397,7 +1395,7 @@ class ListCoordinatesRequest(_message.Message):
     after: _builtins.str
     """Only members whose name sorts after this; empty: start with the first."""
     name: _builtins.str
-    """Only the member with this name; empty: all. Older agents ignore it."""
+    """Only the member with this name; empty: all."""
     def __init__(
         self,
         *,
@@ -1427,7 +1425,7 @@ class ListCoordinatesResponse(_message.Message):
     more: _builtins.bool
     """With "paged": whether more pages follow."""
     next: _builtins.str
-    """With "paged": the "after" value for the next page. Empty on the last page. Agents before version 0.5 set only "more"."""
+    """With "paged": the "after" value for the next page. Empty on the last page."""
     may_hide: _builtins.bool
     """Whether ACLs may have filtered the results, as in ReadMeta."""
     @_builtins.property

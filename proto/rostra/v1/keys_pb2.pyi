@@ -539,7 +539,7 @@ class GetKeysRequest(_message.Message):
 
     @_builtins.property
     def prefixes(self) -> _containers.RepeatedCompositeFieldContainer[Global___KeyPrefix]:
-        """Prefixes with few keys. Each counts as an additional key and requires a token. Version 0.2 servers ignore them."""
+        """Prefixes with few keys. Each counts as an additional key and requires a token."""
 
     def __init__(
         self,
@@ -599,7 +599,7 @@ class GetKeysResponse(_message.Message):
     META_FIELD_NUMBER: _builtins.int
     BY_OWN_TOKENS_FIELD_NUMBER: _builtins.int
     by_own_tokens: _builtins.bool
-    """Whether the per-key tokens were used. Version 0.2 servers authorize all keys with the call's token."""
+    """Whether the per-key tokens were used."""
     @_builtins.property
     def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___KeyResult]:
         """One result for each requested key and then each prefix, in order. The list may be truncated if the values exceed 2 MiB or the prefixes
@@ -1422,9 +1422,7 @@ class WatchKeysRequest(_message.Message):
     with_prefix: _builtins.bool
     """Whether to watch all keys that start with it."""
     progress_interval_ms: _builtins.int
-    """Send a progress message after this many milliseconds without a message; at least 1000. 0: send none. Servers before version 0.7
-    ignore it.
-    """
+    """Send a progress message after this many milliseconds without a message; at least 1000. 0: send none."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, trace."""
@@ -1466,7 +1464,7 @@ class WatchPosition(_message.Message):
     index: _builtins.int
     """Log index."""
     stamp: _builtins.int
-    """Identifies the log entry, because a storage rollback reuses indexes. Store it with the other fields. 0: unknown. Since 0.9."""
+    """Identifies the log entry, because a storage rollback reuses indexes. Store it with the other fields. 0: unknown."""
     def __init__(
         self,
         *,

@@ -19,7 +19,7 @@ DESCRIPTOR: _descriptor.FileDescriptor
 @_typing.final
 class StoredToken(_message.Message):
     """StoredToken is appended to a Service or a Check in the same record of the registrations file. Both messages reserve its field numbers, so
-    an older version ignores them.
+    neither can be confused with it.
     """
 
     DESCRIPTOR: _descriptor.Descriptor

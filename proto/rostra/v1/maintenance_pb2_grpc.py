@@ -61,7 +61,7 @@ class MaintenanceServiceServicer:
     def OrderMaintenance(self, request, context):
         """OrderMaintenance enables or disables maintenance of a node, or of a service on it, as AgentService.SetMaintenance does on that node. It
         returns when the node's agent has stored the change, and can take 10 s. FAILED_PRECONDITION means that nothing was changed: the node
-        has no agent, has failed, has an older version, or did not fetch the order. UNKNOWN means that it may have been done.
+        has no agent, has failed, or did not fetch the order. UNKNOWN means that it may have been done.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

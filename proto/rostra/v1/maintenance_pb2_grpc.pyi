@@ -38,7 +38,7 @@ class MaintenanceServiceStub:
     OrderMaintenance: _grpc.UnaryUnaryMultiCallable[_maintenance_pb2.OrderMaintenanceRequest, _maintenance_pb2.OrderMaintenanceResponse]
     """OrderMaintenance enables or disables maintenance of a node, or of a service on it, as AgentService.SetMaintenance does on that node. It
     returns when the node's agent has stored the change, and can take 10 s. FAILED_PRECONDITION means that nothing was changed: the node
-    has no agent, has failed, has an older version, or did not fetch the order. UNKNOWN means that it may have been done.
+    has no agent, has failed, or did not fetch the order. UNKNOWN means that it may have been done.
     """
     FetchMaintenanceOrders: _grpc.UnaryUnaryMultiCallable[_maintenance_pb2.FetchMaintenanceOrdersRequest, _maintenance_pb2.FetchMaintenanceOrdersResponse]
     """FetchMaintenanceOrders returns the pending orders for a node. Its agent calls this method when it is notified through gossip."""
@@ -55,7 +55,7 @@ class MaintenanceServiceAsyncStub(MaintenanceServiceStub):
     OrderMaintenance: _aio.UnaryUnaryMultiCallable[_maintenance_pb2.OrderMaintenanceRequest, _maintenance_pb2.OrderMaintenanceResponse]  # type: ignore[assignment]
     """OrderMaintenance enables or disables maintenance of a node, or of a service on it, as AgentService.SetMaintenance does on that node. It
     returns when the node's agent has stored the change, and can take 10 s. FAILED_PRECONDITION means that nothing was changed: the node
-    has no agent, has failed, has an older version, or did not fetch the order. UNKNOWN means that it may have been done.
+    has no agent, has failed, or did not fetch the order. UNKNOWN means that it may have been done.
     """
     FetchMaintenanceOrders: _aio.UnaryUnaryMultiCallable[_maintenance_pb2.FetchMaintenanceOrdersRequest, _maintenance_pb2.FetchMaintenanceOrdersResponse]  # type: ignore[assignment]
     """FetchMaintenanceOrders returns the pending orders for a node. Its agent calls this method when it is notified through gossip."""
@@ -75,7 +75,7 @@ class MaintenanceServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_maintenance_pb2.OrderMaintenanceResponse, _abc.Awaitable[_maintenance_pb2.OrderMaintenanceResponse]]:
         """OrderMaintenance enables or disables maintenance of a node, or of a service on it, as AgentService.SetMaintenance does on that node. It
         returns when the node's agent has stored the change, and can take 10 s. FAILED_PRECONDITION means that nothing was changed: the node
-        has no agent, has failed, has an older version, or did not fetch the order. UNKNOWN means that it may have been done.
+        has no agent, has failed, or did not fetch the order. UNKNOWN means that it may have been done.
         """
 
     @_abc_1.abstractmethod

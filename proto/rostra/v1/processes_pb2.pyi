@@ -85,9 +85,9 @@ class RoleProcess(_message.Message):
     address: _builtins.str
     """The IP address that the process advertises or listens on, if it has one."""
     version: _builtins.str
-    """The rostra version of the process. Empty if it has never reported, or if consensus runs a version before 0.9."""
+    """The rostra version of the process. Empty if it has never reported."""
     process: _builtins.str
-    """As NodeProcess.name. Empty if consensus runs a version before 0.9."""
+    """As NodeProcess.name."""
     def __init__(
         self,
         *,
@@ -249,24 +249,24 @@ class NodeProcess(_message.Message):
     secrets_epoch: _builtins.int
     """The epoch (generation number) of the cluster secrets that it has fetched and loaded; 0: unknown."""
     pinned_cluster: _builtins.str
-    """The pinned cluster as the process knows it, if any. Since 0.11."""
+    """The pinned cluster as the process knows it, if any."""
     log_node_id: _builtins.str
     """The node ID that its Raft log belongs to. Only a consensus that has joined a cluster sets it. A gossip process with another ID, as
-    after the loss of its directory, takes this one and restarts. Since 0.12.
+    after the loss of its directory, takes this one and restarts.
     """
     lacks_vote: _builtins.bool
-    """Whether it runs the consensus of a server that is not a voter. Versions up to 0.11 never set it."""
+    """Whether it runs the consensus of a server that is not a voter."""
     @_builtins.property
     def roles(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """"gossip", "consensus", "catalog", "local", "dns", "gateway" or "observer"."""
 
     @_builtins.property
     def troubles(self) -> _containers.RepeatedCompositeFieldContainer[Global___ProcessTrouble]:
-        """The problems that it last reported. Versions before 0.4 report none."""
+        """The problems that it last reported."""
 
     @_builtins.property
     def disk(self) -> Global___ProcessDisk:
-        """The disk that holds the Raft log. Reported only by a process that runs consensus but not the local role, since version 0.6."""
+        """The disk that holds the Raft log. Reported only by a process that runs consensus but not the local role."""
 
     def __init__(
         self,

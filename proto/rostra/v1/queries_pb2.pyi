@@ -424,7 +424,7 @@ class ListQueriesRequest(_message.Message):
     id: _builtins.str
     """Only the query with this ID; empty: all."""
     paged: _builtins.bool
-    """Return one page. If unset, the full list must fit in one message. Servers before version 0.5 always return the full list."""
+    """Return one page. If unset, the full list must fit in one message."""
     after: _builtins.str
     """Pagination cursor: the "next" value from the previous page."""
     @_builtins.property
@@ -514,10 +514,10 @@ class ExecuteQueryRequest(_message.Message):
     client: _builtins.str
     """Address of the client, for "_ip"."""
     without_check_outputs: _builtins.bool
-    """Omit check output. Ignored before version 0.5."""
+    """Omit check output."""
     paged: _builtins.bool
     """Return one page, in order of node name and service ID. Not with "limit" or "near"; the query's own "near" is ignored. All pages are
-    from the datacenter of the first. Servers before version 0.5 always return the full list.
+    from the datacenter of the first.
     """
     after: _builtins.str
     """Pagination cursor: the "next" value from the previous page."""

@@ -26,7 +26,7 @@ from rostra.v1 import common_pb2 as rostra_dot_v1_dot_common__pb2
 from rostra.v1 import gossip_pb2 as rostra_dot_v1_dot_gossip__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17rostra/v1/secrets.proto\x12\trostra.v1\x1a\x16rostra/v1/common.proto\x1a\x16rostra/v1/gossip.proto\"\xa1\x01\n\x0fSecretsFollower\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tis_server\x18\x02 \x01(\x08\x12\x10\n\x08is_alive\x18\x03 \x01(\x08\x12\x10\n\x08is_older\x18\x04 \x01(\x08\x12\r\n\x05\x65poch\x18\x05 \x01(\x04\x12\x10\n\x08has_keys\x18\x06 \x01(\x08\x12\x15\n\rhas_authority\x18\x07 \x01(\x08\x12\x11\n\trenews_ns\x18\x08 \x01(\x03\"\x9b\x01\n\x0cSavingServer\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05saves\x18\x02 \x01(\x08\x12\x12\n\nis_current\x18\x03 \x01(\x08\x12\x12\n\nis_failing\x18\x04 \x01(\x08\x12\x10\n\x08is_older\x18\x05 \x01(\x08\x12\x0f\n\x07own_key\x18\x06 \x01(\t\x12\x10\n\x08saved_ns\x18\x07 \x01(\x03\x12\x11\n\tsealed_to\x18\x08 \x01(\t\"c\n\x0bSecretDates\x12\x10\n\x08\x66irst_ns\x18\x01 \x01(\x03\x12\x15\n\rgossip_key_ns\x18\x02 \x01(\x03\x12\x14\n\x0c\x61uthority_ns\x18\x03 \x01(\x03\x12\x15\n\rbackup_key_ns\x18\x04 \x01(\x03\"\xe8\x02\n\rSecretsStatus\x12\r\n\x05\x65poch\x18\x01 \x01(\x04\x12\x0f\n\x07refusal\x18\x02 \x01(\t\x12\x13\n\x0bgossip_keys\x18\x03 \x03(\x0c\x12\x13\n\x0bgossip_step\x18\x04 \x01(\r\x12\x11\n\tauthority\x18\x05 \x01(\t\x12\x16\n\x0e\x61uthority_step\x18\x06 \x01(\r\x12-\n\tfollowers\x18\x07 \x03(\x0b\x32\x1a.rostra.v1.SecretsFollower\x12\x17\n\nbackup_key\x18\x08 \x01(\tH\x00\x88\x01\x01\x12/\n\x0esaving_servers\x18\t \x03(\x0b\x32\x17.rostra.v1.SavingServer\x12%\n\x05\x64\x61tes\x18\n \x01(\x0b\x32\x16.rostra.v1.SecretDates\x12\x33\n\x0fskipped_clients\x18\x0b \x03(\x0b\x32\x1a.rostra.v1.SecretsFollowerB\r\n\x0b_backup_key\"=\n\x11GetSecretsRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\">\n\x12GetSecretsResponse\x12(\n\x06status\x18\x01 \x01(\x0b\x32\x18.rostra.v1.SecretsStatus\"i\n\x18\x42\x65ginSecretChangeRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\x12#\n\x04kind\x18\x02 \x01(\x0e\x32\x15.rostra.v1.SecretKind\"E\n\x19\x42\x65ginSecretChangeResponse\x12(\n\x06status\x18\x01 \x01(\x0b\x32\x18.rostra.v1.SecretsStatus\"u\n\x16\x43hangeGossipKeyRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\x12$\n\x06\x61\x63tion\x18\x02 \x01(\x0e\x32\x14.rostra.v1.KeyAction\x12\x0b\n\x03key\x18\x03 \x01(\x0c\"C\n\x17\x43hangeGossipKeyResponse\x12(\n\x06status\x18\x01 \x01(\x0b\x32\x18.rostra.v1.SecretsStatus\"O\n\x16\x43hangeBackupKeyRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\x12\x0b\n\x03key\x18\x02 \x01(\t\"C\n\x17\x43hangeBackupKeyResponse\x12(\n\x06status\x18\x01 \x01(\x0b\x32\x18.rostra.v1.SecretsStatus\"B\n\x16GetRecoveryMarkRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\";\n\x17GetRecoveryMarkResponse\x12\x0c\n\x04mark\x18\x01 \x01(\t\x12\x12\n\nbackup_key\x18\x02 \x01(\t\"\x94\x01\n\x0cSecretHolder\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07\x64\x65tails\x18\x03 \x01(\t\x12\r\n\x05index\x18\x04 \x01(\x04\x12\x10\n\x08is_alive\x18\x05 \x01(\x08\x12\x14\n\x0c\x63hanges_left\x18\x06 \x01(\x11\x12\x0f\n\x07is_edge\x18\x07 \x01(\x08\x12\x0f\n\x07is_link\x18\x08 \x01(\x08\"D\n\x18ListSecretHoldersRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\"\xbc\x01\n\x19ListSecretHoldersResponse\x12(\n\x07holders\x18\x01 \x03(\x0b\x32\x17.rostra.v1.SecretHolder\x12\x15\n\rwrite_indexes\x18\x02 \x03(\x04\x12\x13\n\x0btoken_index\x18\x03 \x01(\x04\x12\x14\n\x0c\x66ingerprints\x18\x04 \x03(\t\x12\x12\n\nbackup_key\x18\x05 \x01(\t\x12\x0e\n\x06\x65ngine\x18\x06 \x01(\t\x12\x0f\n\x07is_open\x18\x07 \x01(\x08\"]\n\x1eReplaceManagementSecretRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\x12\x11\n\tsecret_id\x18\x02 \x01(\t\"0\n\x1fReplaceManagementSecretResponse\x12\r\n\x05index\x18\x01 \x01(\x04\"@\n\x14\x45xportSecretsRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\"-\n\x15\x45xportSecretsResponse\x12\x14\n\x0c\x63luster_file\x18\x01 \x01(\t*`\n\nSecretKind\x12\x1b\n\x17SECRET_KIND_UNSPECIFIED\x10\x00\x12\x1a\n\x16SECRET_KIND_GOSSIP_KEY\x10\x01\x12\x19\n\x15SECRET_KIND_AUTHORITY\x10\x02\x32\xef\x05\n\x0eSecretsService\x12I\n\nGetSecrets\x12\x1c.rostra.v1.GetSecretsRequest\x1a\x1d.rostra.v1.GetSecretsResponse\x12^\n\x11\x42\x65ginSecretChange\x12#.rostra.v1.BeginSecretChangeRequest\x1a$.rostra.v1.BeginSecretChangeResponse\x12X\n\x0f\x43hangeGossipKey\x12!.rostra.v1.ChangeGossipKeyRequest\x1a\".rostra.v1.ChangeGossipKeyResponse\x12X\n\x0f\x43hangeBackupKey\x12!.rostra.v1.ChangeBackupKeyRequest\x1a\".rostra.v1.ChangeBackupKeyResponse\x12X\n\x0fGetRecoveryMark\x12!.rostra.v1.GetRecoveryMarkRequest\x1a\".rostra.v1.GetRecoveryMarkResponse\x12^\n\x11ListSecretHolders\x12#.rostra.v1.ListSecretHoldersRequest\x1a$.rostra.v1.ListSecretHoldersResponse\x12p\n\x17ReplaceManagementSecret\x12).rostra.v1.ReplaceManagementSecretRequest\x1a*.rostra.v1.ReplaceManagementSecretResponse\x12R\n\rExportSecrets\x12\x1f.rostra.v1.ExportSecretsRequest\x1a .rostra.v1.ExportSecretsResponseB/\n\trostra.v1B\x0cSecretsProtoP\x01Z\x12rostra/v1;rostrav1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17rostra/v1/secrets.proto\x12\trostra.v1\x1a\x16rostra/v1/common.proto\x1a\x16rostra/v1/gossip.proto\"\xa9\x01\n\x0fSecretsFollower\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tis_server\x18\x02 \x01(\x08\x12\x10\n\x08is_alive\x18\x03 \x01(\x08\x12\x14\n\x08is_older\x18\x04 \x01(\x08\x42\x02\x18\x01\x12\r\n\x05\x65poch\x18\x05 \x01(\x04\x12\x10\n\x08has_keys\x18\x06 \x01(\x08\x12\x15\n\rhas_authority\x18\x07 \x01(\x08\x12\x15\n\trenews_ns\x18\x08 \x01(\x03\x42\x02\x18\x01\"\x9f\x01\n\x0cSavingServer\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05saves\x18\x02 \x01(\x08\x12\x12\n\nis_current\x18\x03 \x01(\x08\x12\x12\n\nis_failing\x18\x04 \x01(\x08\x12\x14\n\x08is_older\x18\x05 \x01(\x08\x42\x02\x18\x01\x12\x0f\n\x07own_key\x18\x06 \x01(\t\x12\x10\n\x08saved_ns\x18\x07 \x01(\x03\x12\x11\n\tsealed_to\x18\x08 \x01(\t\"c\n\x0bSecretDates\x12\x10\n\x08\x66irst_ns\x18\x01 \x01(\x03\x12\x15\n\rgossip_key_ns\x18\x02 \x01(\x03\x12\x14\n\x0c\x61uthority_ns\x18\x03 \x01(\x03\x12\x15\n\rbackup_key_ns\x18\x04 \x01(\x03\"\xe8\x02\n\rSecretsStatus\x12\r\n\x05\x65poch\x18\x01 \x01(\x04\x12\x0f\n\x07refusal\x18\x02 \x01(\t\x12\x13\n\x0bgossip_keys\x18\x03 \x03(\x0c\x12\x13\n\x0bgossip_step\x18\x04 \x01(\r\x12\x11\n\tauthority\x18\x05 \x01(\t\x12\x16\n\x0e\x61uthority_step\x18\x06 \x01(\r\x12-\n\tfollowers\x18\x07 \x03(\x0b\x32\x1a.rostra.v1.SecretsFollower\x12\x17\n\nbackup_key\x18\x08 \x01(\tH\x00\x88\x01\x01\x12/\n\x0esaving_servers\x18\t \x03(\x0b\x32\x17.rostra.v1.SavingServer\x12%\n\x05\x64\x61tes\x18\n \x01(\x0b\x32\x16.rostra.v1.SecretDates\x12\x33\n\x0fskipped_clients\x18\x0b \x03(\x0b\x32\x1a.rostra.v1.SecretsFollowerB\r\n\x0b_backup_key\"=\n\x11GetSecretsRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\">\n\x12GetSecretsResponse\x12(\n\x06status\x18\x01 \x01(\x0b\x32\x18.rostra.v1.SecretsStatus\"i\n\x18\x42\x65ginSecretChangeRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\x12#\n\x04kind\x18\x02 \x01(\x0e\x32\x15.rostra.v1.SecretKind\"E\n\x19\x42\x65ginSecretChangeResponse\x12(\n\x06status\x18\x01 \x01(\x0b\x32\x18.rostra.v1.SecretsStatus\"u\n\x16\x43hangeGossipKeyRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\x12$\n\x06\x61\x63tion\x18\x02 \x01(\x0e\x32\x14.rostra.v1.KeyAction\x12\x0b\n\x03key\x18\x03 \x01(\x0c\"C\n\x17\x43hangeGossipKeyResponse\x12(\n\x06status\x18\x01 \x01(\x0b\x32\x18.rostra.v1.SecretsStatus\"O\n\x16\x43hangeBackupKeyRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\x12\x0b\n\x03key\x18\x02 \x01(\t\"C\n\x17\x43hangeBackupKeyResponse\x12(\n\x06status\x18\x01 \x01(\x0b\x32\x18.rostra.v1.SecretsStatus\"B\n\x16GetRecoveryMarkRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\";\n\x17GetRecoveryMarkResponse\x12\x0c\n\x04mark\x18\x01 \x01(\t\x12\x12\n\nbackup_key\x18\x02 \x01(\t\"\x94\x01\n\x0cSecretHolder\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07\x64\x65tails\x18\x03 \x01(\t\x12\r\n\x05index\x18\x04 \x01(\x04\x12\x10\n\x08is_alive\x18\x05 \x01(\x08\x12\x14\n\x0c\x63hanges_left\x18\x06 \x01(\x11\x12\x0f\n\x07is_edge\x18\x07 \x01(\x08\x12\x0f\n\x07is_link\x18\x08 \x01(\x08\"D\n\x18ListSecretHoldersRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\"\xbc\x01\n\x19ListSecretHoldersResponse\x12(\n\x07holders\x18\x01 \x03(\x0b\x32\x17.rostra.v1.SecretHolder\x12\x15\n\rwrite_indexes\x18\x02 \x03(\x04\x12\x13\n\x0btoken_index\x18\x03 \x01(\x04\x12\x14\n\x0c\x66ingerprints\x18\x04 \x03(\t\x12\x12\n\nbackup_key\x18\x05 \x01(\t\x12\x0e\n\x06\x65ngine\x18\x06 \x01(\t\x12\x0f\n\x07is_open\x18\x07 \x01(\x08\"]\n\x1eReplaceManagementSecretRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\x12\x11\n\tsecret_id\x18\x02 \x01(\t\"0\n\x1fReplaceManagementSecretResponse\x12\r\n\x05index\x18\x01 \x01(\x04\"@\n\x14\x45xportSecretsRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\"-\n\x15\x45xportSecretsResponse\x12\x14\n\x0c\x63luster_file\x18\x01 \x01(\t*`\n\nSecretKind\x12\x1b\n\x17SECRET_KIND_UNSPECIFIED\x10\x00\x12\x1a\n\x16SECRET_KIND_GOSSIP_KEY\x10\x01\x12\x19\n\x15SECRET_KIND_AUTHORITY\x10\x02\x32\xef\x05\n\x0eSecretsService\x12I\n\nGetSecrets\x12\x1c.rostra.v1.GetSecretsRequest\x1a\x1d.rostra.v1.GetSecretsResponse\x12^\n\x11\x42\x65ginSecretChange\x12#.rostra.v1.BeginSecretChangeRequest\x1a$.rostra.v1.BeginSecretChangeResponse\x12X\n\x0f\x43hangeGossipKey\x12!.rostra.v1.ChangeGossipKeyRequest\x1a\".rostra.v1.ChangeGossipKeyResponse\x12X\n\x0f\x43hangeBackupKey\x12!.rostra.v1.ChangeBackupKeyRequest\x1a\".rostra.v1.ChangeBackupKeyResponse\x12X\n\x0fGetRecoveryMark\x12!.rostra.v1.GetRecoveryMarkRequest\x1a\".rostra.v1.GetRecoveryMarkResponse\x12^\n\x11ListSecretHolders\x12#.rostra.v1.ListSecretHoldersRequest\x1a$.rostra.v1.ListSecretHoldersResponse\x12p\n\x17ReplaceManagementSecret\x12).rostra.v1.ReplaceManagementSecretRequest\x1a*.rostra.v1.ReplaceManagementSecretResponse\x12R\n\rExportSecrets\x12\x1f.rostra.v1.ExportSecretsRequest\x1a .rostra.v1.ExportSecretsResponseB/\n\trostra.v1B\x0cSecretsProtoP\x01Z\x12rostra/v1;rostrav1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,50 +34,56 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'rostra.v1.secrets_pb2', _gl
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\trostra.v1B\014SecretsProtoP\001Z\022rostra/v1;rostrav1'
-  _globals['_SECRETKIND']._serialized_start=2314
-  _globals['_SECRETKIND']._serialized_end=2410
+  _globals['_SECRETSFOLLOWER'].fields_by_name['is_older']._loaded_options = None
+  _globals['_SECRETSFOLLOWER'].fields_by_name['is_older']._serialized_options = b'\030\001'
+  _globals['_SECRETSFOLLOWER'].fields_by_name['renews_ns']._loaded_options = None
+  _globals['_SECRETSFOLLOWER'].fields_by_name['renews_ns']._serialized_options = b'\030\001'
+  _globals['_SAVINGSERVER'].fields_by_name['is_older']._loaded_options = None
+  _globals['_SAVINGSERVER'].fields_by_name['is_older']._serialized_options = b'\030\001'
+  _globals['_SECRETKIND']._serialized_start=2326
+  _globals['_SECRETKIND']._serialized_end=2422
   _globals['_SECRETSFOLLOWER']._serialized_start=87
-  _globals['_SECRETSFOLLOWER']._serialized_end=248
-  _globals['_SAVINGSERVER']._serialized_start=251
-  _globals['_SAVINGSERVER']._serialized_end=406
-  _globals['_SECRETDATES']._serialized_start=408
-  _globals['_SECRETDATES']._serialized_end=507
-  _globals['_SECRETSSTATUS']._serialized_start=510
-  _globals['_SECRETSSTATUS']._serialized_end=870
-  _globals['_GETSECRETSREQUEST']._serialized_start=872
-  _globals['_GETSECRETSREQUEST']._serialized_end=933
-  _globals['_GETSECRETSRESPONSE']._serialized_start=935
-  _globals['_GETSECRETSRESPONSE']._serialized_end=997
-  _globals['_BEGINSECRETCHANGEREQUEST']._serialized_start=999
-  _globals['_BEGINSECRETCHANGEREQUEST']._serialized_end=1104
-  _globals['_BEGINSECRETCHANGERESPONSE']._serialized_start=1106
-  _globals['_BEGINSECRETCHANGERESPONSE']._serialized_end=1175
-  _globals['_CHANGEGOSSIPKEYREQUEST']._serialized_start=1177
-  _globals['_CHANGEGOSSIPKEYREQUEST']._serialized_end=1294
-  _globals['_CHANGEGOSSIPKEYRESPONSE']._serialized_start=1296
-  _globals['_CHANGEGOSSIPKEYRESPONSE']._serialized_end=1363
-  _globals['_CHANGEBACKUPKEYREQUEST']._serialized_start=1365
-  _globals['_CHANGEBACKUPKEYREQUEST']._serialized_end=1444
-  _globals['_CHANGEBACKUPKEYRESPONSE']._serialized_start=1446
-  _globals['_CHANGEBACKUPKEYRESPONSE']._serialized_end=1513
-  _globals['_GETRECOVERYMARKREQUEST']._serialized_start=1515
-  _globals['_GETRECOVERYMARKREQUEST']._serialized_end=1581
-  _globals['_GETRECOVERYMARKRESPONSE']._serialized_start=1583
-  _globals['_GETRECOVERYMARKRESPONSE']._serialized_end=1642
-  _globals['_SECRETHOLDER']._serialized_start=1645
-  _globals['_SECRETHOLDER']._serialized_end=1793
-  _globals['_LISTSECRETHOLDERSREQUEST']._serialized_start=1795
-  _globals['_LISTSECRETHOLDERSREQUEST']._serialized_end=1863
-  _globals['_LISTSECRETHOLDERSRESPONSE']._serialized_start=1866
-  _globals['_LISTSECRETHOLDERSRESPONSE']._serialized_end=2054
-  _globals['_REPLACEMANAGEMENTSECRETREQUEST']._serialized_start=2056
-  _globals['_REPLACEMANAGEMENTSECRETREQUEST']._serialized_end=2149
-  _globals['_REPLACEMANAGEMENTSECRETRESPONSE']._serialized_start=2151
-  _globals['_REPLACEMANAGEMENTSECRETRESPONSE']._serialized_end=2199
-  _globals['_EXPORTSECRETSREQUEST']._serialized_start=2201
-  _globals['_EXPORTSECRETSREQUEST']._serialized_end=2265
-  _globals['_EXPORTSECRETSRESPONSE']._serialized_start=2267
-  _globals['_EXPORTSECRETSRESPONSE']._serialized_end=2312
-  _globals['_SECRETSSERVICE']._serialized_start=2413
-  _globals['_SECRETSSERVICE']._serialized_end=3164
+  _globals['_SECRETSFOLLOWER']._serialized_end=256
+  _globals['_SAVINGSERVER']._serialized_start=259
+  _globals['_SAVINGSERVER']._serialized_end=418
+  _globals['_SECRETDATES']._serialized_start=420
+  _globals['_SECRETDATES']._serialized_end=519
+  _globals['_SECRETSSTATUS']._serialized_start=522
+  _globals['_SECRETSSTATUS']._serialized_end=882
+  _globals['_GETSECRETSREQUEST']._serialized_start=884
+  _globals['_GETSECRETSREQUEST']._serialized_end=945
+  _globals['_GETSECRETSRESPONSE']._serialized_start=947
+  _globals['_GETSECRETSRESPONSE']._serialized_end=1009
+  _globals['_BEGINSECRETCHANGEREQUEST']._serialized_start=1011
+  _globals['_BEGINSECRETCHANGEREQUEST']._serialized_end=1116
+  _globals['_BEGINSECRETCHANGERESPONSE']._serialized_start=1118
+  _globals['_BEGINSECRETCHANGERESPONSE']._serialized_end=1187
+  _globals['_CHANGEGOSSIPKEYREQUEST']._serialized_start=1189
+  _globals['_CHANGEGOSSIPKEYREQUEST']._serialized_end=1306
+  _globals['_CHANGEGOSSIPKEYRESPONSE']._serialized_start=1308
+  _globals['_CHANGEGOSSIPKEYRESPONSE']._serialized_end=1375
+  _globals['_CHANGEBACKUPKEYREQUEST']._serialized_start=1377
+  _globals['_CHANGEBACKUPKEYREQUEST']._serialized_end=1456
+  _globals['_CHANGEBACKUPKEYRESPONSE']._serialized_start=1458
+  _globals['_CHANGEBACKUPKEYRESPONSE']._serialized_end=1525
+  _globals['_GETRECOVERYMARKREQUEST']._serialized_start=1527
+  _globals['_GETRECOVERYMARKREQUEST']._serialized_end=1593
+  _globals['_GETRECOVERYMARKRESPONSE']._serialized_start=1595
+  _globals['_GETRECOVERYMARKRESPONSE']._serialized_end=1654
+  _globals['_SECRETHOLDER']._serialized_start=1657
+  _globals['_SECRETHOLDER']._serialized_end=1805
+  _globals['_LISTSECRETHOLDERSREQUEST']._serialized_start=1807
+  _globals['_LISTSECRETHOLDERSREQUEST']._serialized_end=1875
+  _globals['_LISTSECRETHOLDERSRESPONSE']._serialized_start=1878
+  _globals['_LISTSECRETHOLDERSRESPONSE']._serialized_end=2066
+  _globals['_REPLACEMANAGEMENTSECRETREQUEST']._serialized_start=2068
+  _globals['_REPLACEMANAGEMENTSECRETREQUEST']._serialized_end=2161
+  _globals['_REPLACEMANAGEMENTSECRETRESPONSE']._serialized_start=2163
+  _globals['_REPLACEMANAGEMENTSECRETRESPONSE']._serialized_end=2211
+  _globals['_EXPORTSECRETSREQUEST']._serialized_start=2213
+  _globals['_EXPORTSECRETSREQUEST']._serialized_end=2277
+  _globals['_EXPORTSECRETSRESPONSE']._serialized_start=2279
+  _globals['_EXPORTSECRETSRESPONSE']._serialized_end=2324
+  _globals['_SECRETSSERVICE']._serialized_start=2425
+  _globals['_SECRETSSERVICE']._serialized_end=3176
 # @@protoc_insertion_point(module_scope)

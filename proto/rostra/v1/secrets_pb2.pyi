@@ -19,6 +19,11 @@ if sys.version_info >= (3, 11):
 else:
     from typing_extensions import TypeAlias as _TypeAlias, Never as _Never
 
+if sys.version_info >= (3, 13):
+    from warnings import deprecated as _deprecated
+else:
+    from typing_extensions import deprecated as _deprecated
+
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class _SecretKind:
@@ -65,16 +70,32 @@ class SecretsFollower(_message.Message):
     """Whether it is a server."""
     is_alive: _builtins.bool
     """Whether it is alive."""
-    is_older: _builtins.bool
-    """Whether it is a client of version 0.3, which gets its keys by gossip, and the CA when it renews its certificate."""
+    @_builtins.property
+    @_deprecated("""This field has been marked as deprecated using proto field options.""")
+    def is_older(self) -> _builtins.bool:
+        """Never set."""
+
+    @is_older.setter
+    @_deprecated("""This field has been marked as deprecated using proto field options.""")
+    def is_older(self, value: _builtins.bool) -> None:
+        """Never set."""
+
     epoch: _builtins.int
     """The epoch (generation number) of the secrets that it has reported; 0: none."""
     has_keys: _builtins.bool
     """Whether it has the current gossip keys."""
     has_authority: _builtins.bool
     """Whether it has completed its part of the CA rotation."""
-    renews_ns: _builtins.int
-    """For a client of version 0.3, the latest date of its next renewal, in nanoseconds since 1970."""
+    @_builtins.property
+    @_deprecated("""This field has been marked as deprecated using proto field options.""")
+    def renews_ns(self) -> _builtins.int:
+        """Never set."""
+
+    @renews_ns.setter
+    @_deprecated("""This field has been marked as deprecated using proto field options.""")
+    def renews_ns(self, value: _builtins.int) -> None:
+        """Never set."""
+
     def __init__(
         self,
         *,
@@ -117,8 +138,16 @@ class SavingServer(_message.Message):
     """Whether its newest backup has the current members and secrets."""
     is_failing: _builtins.bool
     """Whether its last attempt to save has failed."""
-    is_older: _builtins.bool
-    """Whether it runs version 0.4, which saves backups only on schedule. If so, is_current and own_key are unknown."""
+    @_builtins.property
+    @_deprecated("""This field has been marked as deprecated using proto field options.""")
+    def is_older(self) -> _builtins.bool:
+        """Never set."""
+
+    @is_older.setter
+    @_deprecated("""This field has been marked as deprecated using proto field options.""")
+    def is_older(self, value: _builtins.bool) -> None:
+        """Never set."""
+
     own_key: _builtins.str
     """The last 8 characters of its setting backup.seal_to, or "off"; empty: it follows the key of the cluster."""
     saved_ns: _builtins.int
@@ -207,7 +236,7 @@ class SecretsStatus(_message.Message):
     authority_step: _builtins.int
     """1: all members trust both CAs. 0: the result is committed."""
     backup_key: _builtins.str
-    """The public key that servers use to encrypt backups, unless they have an own_key; empty: none. Absent if the leader runs version 0.4."""
+    """The public key that servers use to encrypt backups, unless they have an own_key; empty: none."""
     @_builtins.property
     def gossip_keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """The gossip keys, the primary one first. Only for a token with keyring:read."""
@@ -222,7 +251,7 @@ class SecretsStatus(_message.Message):
 
     @_builtins.property
     def dates(self) -> Global___SecretDates:
-        """Absent if the leader runs version 0.4."""
+        """When the secrets came into use."""
 
     @_builtins.property
     def skipped_clients(self) -> _containers.RepeatedCompositeFieldContainer[Global___SecretsFollower]:

@@ -377,7 +377,7 @@ class ListSessionsRequest(_message.Message):
     node: _builtins.str
     """Only sessions of this node; empty: of all nodes."""
     paged: _builtins.bool
-    """Return one page. If unset, the full list must fit in one message. Servers before version 0.5 always return the full list."""
+    """Return one page. If unset, the full list must fit in one message."""
     after: _builtins.str
     """Pagination cursor: the "next" value from the previous page."""
     @_builtins.property

@@ -32,10 +32,10 @@ class SaveSnapshotRequest(_message.Message):
     consistency: _common_pb2.Consistency.ValueType
     """Consistency mode. A stale snapshot does not require a leader."""
     in_consuls_format: _builtins.bool
-    """Requests Consul's format instead of rostra's. Version 0.2 servers always use rostra's."""
+    """Requests Consul's format instead of rostra's."""
     may_seal: _builtins.bool
     """Requests an encrypted file (https://age-encryption.org/v1), if the server has a backup key. If unset, such a server omits the CA and
-    the gossip keys. Servers before version 0.4 ignore it.
+    the gossip keys.
     """
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
@@ -255,7 +255,7 @@ class RestoreAccepted(_message.Message):
 
     KNOWS_REVIVED_FIELD_NUMBER: _builtins.int
     knows_revived: _builtins.bool
-    """Whether the server supports "revived". Servers before version 0.5 do not."""
+    """Whether the server supports "revived"."""
     def __init__(
         self,
         *,
