@@ -1,4 +1,4 @@
-"""One story through single sign-on, the history of keys and gRPC, with real counterparts, in a cluster that has an agent of 0.3."""
+"""One story through single sign-on, the history of keys and gRPC, with real counterparts, with an agent of the last release."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -16,7 +16,7 @@ from ..interop.access.agents import ACL, ROOT
 from ..interop.backup.snapshots import ask, consul_snapshot
 from ..interop.grpc_programs.programs import node_program, pointed, running
 from ..process.admission.secrets import init, token_in
-from ..process.deploy.previous import NoHistory, commit_of, prepared_version
+from ..process.deploy.previous import LAST, NoHistory, commit_of, prepared_version
 from .conftest import HOST, visiting
 from .people import admit_operators, as_stranger, log_in, secret_of, token_of
 from .tokens import create
@@ -29,9 +29,9 @@ OPERATORS = {name: {"email": f"{name}@example.org", "email_verified": True, "gro
 
 @pytest.fixture
 def site(tmp_path: Path) -> Iterator[Site]:
-    """From ``rostra init``: a server, a client with the console, and a client of 0.3."""
+    """From ``rostra init``: a server, a client with the console, and a client of the last release."""
     try:
-        released = prepared_version(commit_of("0.3.0"))
+        released = prepared_version(commit_of(LAST))
     except NoHistory as reason:
         pytest.skip(str(reason))
     with site_in(tmp_path, "-retry-interval=1s") as site:
@@ -56,7 +56,7 @@ def read(machine: Machine) -> str:
 @pytest.mark.timeout(600)
 def test_a_person_logs_in_finds_who_broke_a_key_and_restores_it(tabs: BrowserContext, site: Site, tmp_path: Path) -> None:
     server, client, old = site.machines
-    assert "rostra.0.3.0" in old.api.get("/v1/agent/self").text
+    assert f"rostra.{LAST}" in old.api.get("/v1/agent/self").text
     with (
         running_provider([f"http://{client.api.address}/ui/oidc/callback"], OPERATORS, host=HOST) as provider,
         visiting(tabs, client.api.address) as visitor,

@@ -26,7 +26,7 @@ from rostra.local.checks.docker_engine import DockerEngine
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
-from .deploy.previous import NoHistory, commit_of, prepared_version
+from .deploy.previous import LAST, NoHistory, commit_of, prepared_version
 from .harness.defaults import SOON_S
 from .harness.etcd import Etcd, started
 from .harness.machines import site_in
@@ -144,7 +144,7 @@ def outlast_the_firewall():
 @pytest.fixture
 def scene(tmp_path):
     try:
-        released = prepared_version(commit_of("0.5.0"))
+        released = prepared_version(commit_of(LAST))
     except NoHistory as error:
         pytest.skip(str(error))
     with ExitStack() as stack:
@@ -158,7 +158,7 @@ async def test_every_kind_of_connection_is_probed_or_closed(scene):
         channels.connect_outside(scene.etcd.endpoints[0]) as to_etcd,
         Client(scene.old.api.address) as client,
     ):
-        # None of these peers sends probes, except etcd.
+        # The peer of these two sends no probes.
         to_engine = asyncio.create_task(DockerEngine({"DOCKER_HOST": f"tcp://{mute}"}, Dialer()).call("GET", "/events"))
         _, to_kubernetes = await HttpRoute(http_url(f"http://{mute}", "the server"), is_direct=True).open(None)
         try:
@@ -166,8 +166,6 @@ async def test_every_kind_of_connection_is_probed_or_closed(scene):
             for channel in (to_old, to_etcd):
                 await health_pb2_grpc.HealthStub(channel).Check(HEALTH, timeout=SOON_S)
             scene.use_agents()
-            scene.old.api.close()  # neither end of the test's own connection is of this version
-            del scene.sessions[scene.old]
             waiting = scene.connect_to_ports()
 
             await asyncio.to_thread(outlast_the_firewall)

@@ -112,7 +112,7 @@ def test_a_refused_write_names_the_field(channel: grpc.Channel) -> None:
     trailers = dict(refused.value.trailing_metadata())
     (detail,) = Status.FromString(trailers["grpc-status-details-bin"]).details
     assert BadRequest.FromString(detail.value).field_violations[0].field == "registration.node.name"
-    assert ErrorDetail.FromString(trailers["rostra-error-bin"]).field == "Node", "as in version 0.4"
+    assert ErrorDetail.FromString(trailers["rostra-error-bin"]).field == "Node"
 
 
 @pytest.mark.parametrize("letter", ["x", "界"])

@@ -1,4 +1,4 @@
-"""People log in with real providers, at two servers that were upgraded from version 0.3 through 0.4, whose client agent was not."""
+"""People log in with real providers, at two servers."""
 
 import json
 import re
@@ -7,7 +7,7 @@ import socket
 import subprocess
 from collections.abc import Generator, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl, urlsplit
@@ -22,10 +22,8 @@ from tests.support.waiting import eventually
 
 from ...browser.chromium import chromium, find_browser
 from ...process.access.guarded import ROOT, SETTINGS, Guarded, ask, wait_for_agents
-from ...process.deploy.previous import NoHistory, commit_of, prepared_version
-from ...process.deploy.replacing import replace
 from ...process.harness.http import index_of
-from ...process.harness.program import Program, prepared_rostra, this_rostra
+from ...process.harness.program import this_rostra
 from .glewlwyd import Glewlwyd, running_glewlwyd
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
@@ -38,15 +36,9 @@ AUDIT = 'audit { enabled = true sink "all" { type = "file" format = "json" path 
 
 @dataclass
 class Company:
-    """``before_upgrade`` has the response of each server to the new auth method, while one of them had version 0.3. ``beside_0_4`` has
-    a token from each server, and ``said_at_0_4`` the output of ``rostra login`` at the older one, while that had version 0.4."""
-
     fleet: Guarded
     provider: Provider
     port: int
-    before_upgrade: list[httpx.Response]
-    beside_0_4: list[dict[str, Any]] = field(default_factory=list)
-    said_at_0_4: str = ""
 
     def set_method(self, name: str, **config: Any) -> None:
         api = self.fleet.servers[0].api
@@ -78,29 +70,15 @@ class Company:
 
 @pytest.fixture(scope="module")
 def company(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Company]:
-    try:
-        old = prepared_version(commit_of("0.3.0"))
-    except NoHistory as reason:
-        pytest.skip(str(reason))
     port = free_port()
     with running_provider([f"http://{HOST}:{port}/oidc/callback"], user_info_only=True) as provider:
         fleet = Guarded(tmp_path_factory.mktemp("oidc"), block=244, servers=2, settings=SETTINGS + AUDIT, down_policies=["extend-cache"])
-        first, second = fleet.servers
-        second.program = fleet.clients[0].program = old
         with fleet.running():
             wait_for_agents(fleet)
-            method = {"Name": "company", "Type": "oidc", "Config": provider.config()}
-            found = Company(fleet, provider, port, [server.api.put("/v1/acl/auth-method", method) for server in fleet.servers])
-            replace(prepared_version(commit_of("0.4.0")), second)
-            eventually(lambda: first.api.put("/v1/acl/auth-method", method).raise_for_status(), 60, "all servers know the type")
-            first.api.put("/v1/acl/policy", {"Name": "ops", "Rules": 'key_prefix "" { policy = "write" }'}).raise_for_status()
+            policy = {"Name": "ops", "Rules": 'key_prefix "" { policy = "write" }'}
+            fleet.servers[0].api.put("/v1/acl/policy", policy).raise_for_status()
+            found = Company(fleet, provider, port)
             found.set_method("company")
-            for number in (0, 1):
-                directory = tmp_path_factory.mktemp("login")
-                found.said_at_0_4 = log_in_by_command(found, directory, at=number)
-                found.beside_0_4.append(ask(first, (directory / "token").read_text(), "/v1/acl/token/self").json())
-            replace(prepared_rostra(), second)
-            eventually(lambda: "Account" in found.finish(found.begin()).json(), 60, "all servers know accounts")
             yield found
 
 
@@ -110,15 +88,9 @@ def other(company: Company) -> Iterator[Company]:
     groups = [*(f"CN=group {number},OU=Groups,DC=example,DC=org" for number in range(1000)), "ops"]
     users = {"ada": USERS["ada"], "eve": {**USERS["ada"], "email_verified": False}, "bob": {**USERS["bob"], "groups": groups}}
     with running_glewlwyd(company.provider.redirect_uris, users) as provider:
-        found = Company(company.fleet, provider, company.port, [])
+        found = Company(company.fleet, provider, company.port)
         found.set_method("other")
         yield found
-
-
-def test_the_type_is_refused_while_a_server_has_version_0_3(company: Company) -> None:
-    new, old = company.before_upgrade
-    assert (new.status_code, "level 4" in new.text) == (501, True), new.text
-    assert (old.status_code, "Type should be one of" in old.text) == (500, True), old.text
 
 
 def test_a_person_logs_in_at_two_servers_and_is_named_also_after_the_logout(company: Company) -> None:
@@ -199,11 +171,9 @@ def test_the_commands_of_the_guide_give_the_role(company: Company, tmp_path: Pat
 
 
 @contextmanager
-def logging_in(
-    company: Company, directory: Path, at: int = 0, program: Program | None = None
-) -> Generator[tuple[subprocess.Popen[str], str]]:
+def logging_in(company: Company, directory: Path) -> Generator[tuple[subprocess.Popen[str], str]]:
     """``rostra login``, and the address that it shows."""
-    program, server = program or this_rostra(), company.fleet.servers[at]
+    program, server = this_rostra(), company.fleet.servers[0]
     flags = [
         f"-http-addr={server.http_address}",
         f"-oidc-callback-listen-addr={HOST}:{company.port}",
@@ -216,13 +186,6 @@ def logging_in(
             yield process, next(line.strip() for line in process.stderr if re.match(r"\s+http", line))
         finally:
             process.kill()
-
-
-def log_in_by_command(company: Company, directory: Path, at: int = 0, program: Program | None = None) -> str:
-    with logging_in(company, directory, at, program) as (process, url):
-        _, said = process.communicate(f"{company.provider.log_in(url, 'ada')}\n", 60)
-    assert process.returncode == 0, said
-    return said
 
 
 def name_in(company: Company, directory: Path) -> str:
@@ -262,13 +225,6 @@ def test_the_command_shows_a_refusal_of_the_provider_and_writes_no_file(company:
     eventually(lambda: "rejected the authorization request: access_denied" in company.fleet.output, 20, "the log has the error")
 
 
-def test_servers_and_commands_of_version_0_4_work_with_new_ones(company: Company, tmp_path: Path) -> None:
-    assert [(token["Name"], "Account" in token) for token in company.beside_0_4] == [(ADA, False)] * 2
-    assert re.search(f"the agent does not support verifying.*\nLogged in as {ADA} until ", company.said_at_0_4)
-    log_in_by_command(company, tmp_path, program=prepared_version(commit_of("0.4.0")))
-    assert name_in(company, tmp_path) == ADA
-
-
 def test_the_command_refuses_the_code_of_another_provider(company: Company, other: Company, tmp_path: Path) -> None:
     foreign = other.begin(method="other")
     with logging_in(company, tmp_path) as (process, url):
@@ -305,8 +261,6 @@ def test_the_account_of_an_author_outlives_the_token_and_a_restore(other: Compan
         eventually(lambda read=read_text: eve["Account"] in read(), 20, "the account is recorded")
     for verb in ("save", "restore"):
         server.cli("snapshot", verb, str(tmp_path / "backup"))
-    old = prepared_version(commit_of("0.4.0"))
-    subprocess.run([*old.command, "snapshot", "inspect", tmp_path / "backup"], env=old.environment_in(tmp_path), timeout=60, check=True)
     authors = [each["Author"] for each in server.api.get("/v1/kv-history/kept/key").json()["Versions"]]
     assert [(each["Name"], each["Account"]) for each in authors] == [(each["Name"], each["Account"]) for each in (eve, ada)]
 

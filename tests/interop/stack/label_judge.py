@@ -116,10 +116,10 @@ class Judge:
             eventually(lambda: engine.is_followed, LIMIT_S, "all read the events")
             yield
 
-    def judge(self, case: Case, within_s: float = LIMIT_S) -> tuple[Results, Results]:
+    def judge(self, case: Case) -> tuple[Results, Results]:
         """Returns the results of the Docker provider, and those through rostra. Raises ``AssertionError`` if they break the rule."""
         self.start(case)
-        return eventually(lambda: self._compare(case), within_s, "both providers agree")
+        return eventually(lambda: self._compare(case), LIMIT_S, "both providers agree")
 
     def start(self, case: Case) -> None:
         """Returns when both proxies know a container that has started after those of the case, on each machine."""

@@ -7,8 +7,7 @@ import pytest
 from tests.support.sizes import sized
 from tests.support.waiting import eventually
 
-from ...process.deploy.previous import NoHistory, commit_of, program_of
-from ...process.harness.program import Program, this_rostra
+from ...process.harness.program import this_rostra
 from . import label_cases as forms
 from .isolation import isolated, own_directory
 from .label_cases import Box, drawn, written
@@ -23,13 +22,6 @@ pytestmark = [
 ]
 
 TWO_PROJECTS = written((), (forms.with_password,))
-
-
-def released() -> Program:
-    try:
-        return program_of(commit_of("0.4.0"), own_directory() / "released")
-    except NoHistory as reason:
-        pytest.skip(str(reason))
 
 
 @pytest.mark.parametrize("seeds", sized([range(4)], full=[range(first, first + 40) for first in range(0, 200, 40)]))
@@ -49,28 +41,8 @@ def test_drawn_labels_have_the_same_result_or_are_named(seeds: range) -> None:
 
 
 @isolated
-def test_replicas_on_a_machine_of_the_released_version_lose_no_route() -> None:
-    judge = Judge()
-    with judge.running(StandIn(own_directory(), machines=2), this_rostra(), released()):
-        for form in (
-            forms.plain,
-            forms.service_with_the_catalogs_name,
-            *sized((), full=(forms.with_chosen_name, forms.service_without_port)),
-        ):
-            case = written((form,))
-            case.boxes[1].machine = 1
-            judge.start(case)
-
-            def is_served(case: forms.Case = case) -> bool:
-                direct, through = judge.results(case)
-                return all(responses <= direct[request] for request, responses in through.items()) and not judge.status()
-
-            eventually(is_served, LIMIT_S, form.__name__)
-
-
-@isolated
-def test_references_between_providers_work_as_with_the_released_version() -> None:
-    """Traefik also runs its Docker provider, for a machine without an agent. Of the two replicas, the released version has one."""
+def test_references_between_providers_work() -> None:
+    """Traefik also runs its Docker provider, for a machine without an agent."""
     judge, engine = Judge(), StandIn(own_directory(), machines=3)
 
     def definer(name: str, machine: int) -> Box:
@@ -91,7 +63,7 @@ def test_references_between_providers_work_as_with_the_released_version() -> Non
     case.boxes[1].machine = 1
     engine.start([definer("outside", 2), *case.boxes])
     judge.through.further["docker"] = {"endpoint": f"unix://{engine.machines.pop()[1]}"}
-    with judge.running(engine, this_rostra(), released()):
+    with judge.running(engine, this_rostra(), this_rostra()):
         eventually(lambda: "Docker provider can resolve http.middlewares.mark" in judge.status(), LIMIT_S, "the status names it")
         assert "mark@docker" in tags()
         wait_for("blog-app-1:80/tcp /outside", "main0.example")
@@ -113,22 +85,9 @@ def test_two_projects_on_two_machines_are_kept_apart_and_named() -> None:
 
 
 @isolated
-def test_the_judge_finds_the_fault_of_the_released_version() -> None:
-    judge = Judge()
-    with judge.running(StandIn(own_directory()), released()):
-        judge.judge(written(()))
-        with pytest.raises(AssertionError, match=r"main0.example/ has another result: .*wiki-app-[12]"):
-            judge.judge(TWO_PROJECTS, within_s=2)
-
-
-@isolated
-def test_guessed_names_route_as_with_both_released_versions() -> None:
-    """The third machine has version 0.5. Traefik's own file uses the names of both versions."""
-    judge, engine = Judge(), StandIn(own_directory(), machines=3)
-    try:
-        fifth = program_of(commit_of("0.5.0"), own_directory() / "fifth")
-    except NoHistory as reason:
-        pytest.skip(str(reason))
+def test_guessed_names_route_to_the_right_containers() -> None:
+    """Traefik's own file uses the guessed name with and without the project."""
+    judge, engine = Judge(), StandIn(own_directory(), machines=2)
 
     def box(name: str, router: str, machine: int, project: str = "", service: str = "web") -> Box:
         labels = {"traefik.enable": "true", f"traefik.http.routers.{router}.rule": f"Host(`{router}`)"}
@@ -148,12 +107,12 @@ def test_guessed_names_route_as_with_both_released_versions() -> None:
     routers = {name: {"rule": f"Host(`{name}.file`)", "service": f"{name}@consulcatalog"} for name in ("web", "web-blue")}
     file.write_text(json.dumps({"http": {"routers": routers}}))
     judge.through.further["file"] = {"filename": str(file)}
-    with judge.running(engine, this_rostra(), this_rostra(), fifth):
+    with judge.running(engine, this_rostra(), this_rostra()):
         engine.start([box("blue", "shop", 0, "blue"), box("run1", "run", 0), box("run2", "run", 0), box("run3", "run", 1)])
-        engine.start([box("new", "api", 0, "mixed", "api"), box("old", "api", 2, "mixed", "api")])
+        engine.start([box("api1", "api", 0, "spread", "api"), box("api2", "api", 1, "spread", "api")])
         reaches("web.file", "blue")
         reaches("run", "run1", "run2", "run3")
-        reaches("api", "new", "old")
+        reaches("api", "api1", "api2")
         engine.start([box("green", "shop", 1, "green")])
         reaches("shop", "blue", "green")
         reaches("web.file", "blue", "green")

@@ -10,7 +10,7 @@ import pytest
 
 from tests.support.waiting import eventually
 
-from ..deploy.previous import NoHistory, commit_of, prepared_version
+from ..deploy.previous import LAST, NoHistory, commit_of, prepared_version
 from ..harness.defaults import SOON_S
 from ..harness.fleet import ROLES_APART, Fleet
 from ..harness.http import Api
@@ -37,7 +37,7 @@ def mix_versions(fleet, releases):
     }
 
 
-@pytest.mark.parametrize("releases", [(), ("0.10.0", "0.11.0")], ids=["this version", "mixed"])
+@pytest.mark.parametrize("releases", [(), (LAST,)], ids=["this version", "mixed"])
 def test_acknowledged_writes_survive_kills_and_retried_ones_apply_once(tmp_path, releases):
     fleet = Fleet(tmp_path, ROLES_APART, block=212)
     programs = mix_versions(fleet, releases)

@@ -10,7 +10,6 @@ import pytest
 from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
-from ..deploy import previous
 from ..harness.deployment import HOST
 from ..harness.fleet import QUICK, Node, Recipe
 from ..harness.http import PLAIN
@@ -32,17 +31,13 @@ class Machines:
         self.ports = Ports.free(f"{BLOCK}.1")
         self.started: list[Node] = []
 
-    def start(
-        self, name: str, number: int, disk: str, services: dict[str, int], *, server: bool = False, version: str = "", via: int = 1
-    ) -> Node:
+    def start(self, name: str, number: int, disk: str, services: dict[str, int], *, server: bool = False, via: int = 1) -> Node:
         address, directory = f"{BLOCK}.{number}", self.directory / f"run-{len(self.started)}"
         directory.mkdir()
         flags = [*QUICK, BRISK, *(f'-hcl=service {{ name = "{each}" port = {port} }}' for each, port in services.items())]
         join = [] if server and via == 1 else ["-retry-interval=1s", f"-retry-join={BLOCK}.{via}:{self.ports.serf_lan}"]
         recipe = Recipe(name, address, address, address, self.ports, self.directory / disk, flags, join, server, int(not join))
         node = Node(directory, recipe, recipe.agent())
-        if version:
-            node.program = previous.prepared_version(version)
         self.started.append(node)
         node.start_one("agent")
         return node
@@ -123,25 +118,6 @@ def test_a_server_that_hears_of_a_copy_first_lists_the_original(machines: Machin
 
     eventually(lambda: listed() == [first.address], SOON_S, "the new server lists the original")
     until_only(late, first, FIRST)
-
-
-@pytest.mark.parametrize("release", ["0.3.0", "0.2.0"])
-def test_a_namesake_of_a_released_version_changes_nothing_not_even_by_leaving(machines: Machines, release) -> None:
-    try:
-        version = previous.commit_of(release)
-    except previous.NoHistory as why:
-        pytest.skip(str(why))
-    server = machines.start("s1", 1, "s1", {}, server=True)
-    first = machines.start("web1", 2, "first", FIRST)
-    until_only(server, first, FIRST)
-    before = server.api.get("/v1/catalog/node/web1").json()
-    second = machines.start("web1", 3, "empty", SECOND, version=version)
-    eventually(lambda: "refuses removal of service 'db'" in second.output, SOON_S, "its removals are refused too")
-    eventually(lambda: has_trouble(server, "namesake"), SOON_S, "the server names it")
-    if release == "0.3.0":  # both leave in the same way, and it takes seconds
-        second.leave()
-    assert server.api.get("/v1/catalog/node/web1").json() == before
-    until_only(server, first, FIRST)
 
 
 def test_after_a_restart_of_all_the_original_wins_although_a_namesake_came_first_and_has_its_address(machines: Machines) -> None:

@@ -11,9 +11,8 @@ import pytest
 
 from tests.support.waiting import eventually
 
-from ..deploy.previous import NoHistory, commit_of, prepared_version
 from ..harness.machines import Machine, Site, servers_in, started
-from ..harness.program import Program, prepared_rostra
+from ..harness.program import prepared_rostra
 from ..harness.running import Running
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]
@@ -35,14 +34,14 @@ class Cluster:
         self.directory, self.servers, self.stack = directory, servers, stack
         self.first = servers.machines[0]
 
-    def start(self, roles: str, node: str, host: str, *flags: str, program: Program | None = None) -> Running:
+    def start(self, roles: str, node: str, host: str, *flags: str) -> Running:
         tokens = f'agent = "{AGENT}", config_file_service_registration = "{DEFINITIONS}"'
         ports = self.first.ports
         if "gossip" in roles:
             flags += (f"-node={node}", f"-bind={host}", f"-client={host}", f"-retry-join={self.first.host}:{ports.serf_lan}")
             flags += tuple(ports.flags("serf_lan", "http", "grpc"))
         arguments = ["agent", f"-roles={roles}", f"-data-dir={self.directory / node}", f"-hcl={ACL.format(tokens)}", *flags]
-        running = Running(program or prepared_rostra(), self.directory / node, arguments)
+        running = Running(prepared_rostra(), self.directory / node, arguments)
         self.stack.callback(lambda: print(running.output))
         self.stack.callback(running.kill)
         return running
@@ -134,16 +133,3 @@ def test_maintenance_from_elsewhere_is_that_of_the_node(cluster: Cluster) -> Non
         return {(each["request"]["changes"][0]["verb"], each["response"]["outcome"]) for each in payloads}
 
     eventually(lambda: audited() >= {("enable", "refused"), ("enable", "applied"), ("disable", "failed")}, SOON_S, "the audit lines")
-
-
-def test_an_agent_of_the_last_release_is_named_as_the_obstacle(cluster: Cluster) -> None:
-    try:
-        old = prepared_version(commit_of("0.2.0"))
-    except NoHistory as reason:
-        pytest.skip(str(reason))
-    host, first = "127.0.34.51", cluster.first
-    cluster.start("gossip,local,gateway", "old", host, program=old)
-    cluster.has("old")
-    cluster.says('nothing was changed on node "old": its agent runs version 0.2.0', first.http, "-node=old", "-enable")
-    cluster.says("the agent does not support -node", f"{host}:{first.ports.http}", f"-node={first.name}", "-enable")
-    cluster.has("old")

@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.waiting import eventually
 
-from ..deploy.previous import NoHistory, commit_of, prepared_version
+from ..deploy.previous import LAST, NoHistory, commit_of, prepared_version
 from ..harness.lan import reason_against
 from ..matrix.__main__ import UNSHARE
 from .split_nodes import SOON_S, Site
@@ -49,7 +49,7 @@ def test_a_miswired_process_exits_and_names_the_flag_and_both_nodes(tmp_path):
 
 def test_consensus_of_the_last_release_works_between_newer_roles(tmp_path):
     try:
-        older = prepared_version(commit_of("0.6.0"))
+        older = prepared_version(commit_of(LAST))
     except NoHistory as error:
         pytest.skip(str(error))
     with ExitStack() as stack:

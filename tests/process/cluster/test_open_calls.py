@@ -22,7 +22,7 @@ from rostra.v1.sessions_pb2 import RenewSessionRequest
 from rostra.v1.sessions_pb2_grpc import SessionServiceStub
 from tests.support.waiting import eventually
 
-from ..deploy.previous import NoHistory, commit_of, prepared_version
+from ..deploy.previous import LAST, NoHistory, commit_of, prepared_version
 from ..harness.defaults import SOON_S
 from ..harness.deployment import Deployment, durable_agent, six_processes
 from ..harness.fleet import AGENTS, Fleet
@@ -129,7 +129,7 @@ async def test_more_applications_register_than_one_connection_carries(tmp_path, 
             assert len(node.api.get("/v1/catalog/service/app").json()) == len(streams)
 
 
-@pytest.mark.parametrize("others", ["this version", "0.12.0"])
+@pytest.mark.parametrize("others", ["this version", LAST])
 async def test_a_gateway_takes_its_blocking_reads_to_another_server(tmp_path, others):
     fleet = Fleet(tmp_path, AGENTS, block=172, apart=["dc1-s1"])
     node = fleet.servers[0]

@@ -1,6 +1,5 @@
 """Failures that no gossip saw: a power cut after which some machines stay off, and a leader whose gossip hangs."""
 
-import contextlib
 import shutil
 import signal
 from pathlib import Path
@@ -9,8 +8,6 @@ import pytest
 
 from tests.process.harness.fleet import AGENTS, ROLES_APART, Fleet, Node
 from tests.support.waiting import eventually
-
-from ..deploy.previous import NoHistory, commit_of, prepared_version
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 
@@ -50,12 +47,10 @@ def test_after_a_power_cut_the_dead_are_critical_and_replaceable_and_the_living_
         for node in fleet.nodes.values():
             node.kill()
 
-        # The worst case: no gossip remembers a peer, and the client, of the released version, has no address to join.
+        # The worst case: no gossip remembers a peer, and the client has no address to join.
         for node in (first, second, living):
             shutil.rmtree(node.directory / "data" / "gossip")
         living.commands = {"agent": [each for each in living.commands["agent"] if not each.startswith("-retry-join")]}
-        with contextlib.suppress(NoHistory):
-            living.program = prepared_version(commit_of("0.2.0"))
         living.bring_back("agent")
         first.start_one("agent")
         second.start_one("agent")

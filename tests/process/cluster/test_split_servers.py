@@ -10,7 +10,6 @@ import pytest
 from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
-from ..deploy.previous import NoHistory, commit_of, prepared_version
 from ..harness.deployment import Deployment
 from ..harness.etcd import Etcd, started
 from ..harness.split import PARTS
@@ -23,14 +22,6 @@ pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 def site(tmp_path):
     with ExitStack() as stack:
         yield Site(tmp_path, stack)
-
-
-@pytest.fixture
-def version_0_5():
-    try:
-        return prepared_version(commit_of("0.5.0"))
-    except NoHistory as reason:
-        pytest.skip(str(reason))
 
 
 def verdicts(node):
@@ -176,7 +167,7 @@ def test_a_split_that_cannot_work_exits_and_names_the_flag(site):
 
 
 def test_a_server_is_well_only_if_a_read_through_its_announced_port_succeeds(site):
-    """All three layouts served their own node in version 0.5, so they must keep doing that."""
+    """All three layouts still serve their own node."""
     misplaced, cut = site.split("misplaced", "-bootstrap"), site.split("cut", "-bootstrap-expect=2")
     misplaced.commands["consensus"] = misplaced.command("consensus", without="-advertise")
     cut.hosts["consensus"] = cut.address
@@ -207,23 +198,3 @@ def test_a_server_is_well_only_if_a_read_through_its_announced_port_succeeds(sit
             server.launch()
         for node in (behind_nat, misplaced, cut, other):
             wait_until_well(node)
-
-
-def test_consensus_takes_its_own_host_only_when_no_server_is_of_version_0_5(site, version_0_5):
-    whole = site.agent("whole", "-server", "-bootstrap")
-    client = site.agent("old-client", join(whole))
-    present, whole.program, client.program = whole.program, version_0_5, version_0_5
-    whole.start(SOON_S)
-    server = site.split("s2", join(whole))
-    server.launch()
-    assert "First upgrade or remove whole" in refusal(server.running["consensus"])
-    assert len(peers(whole)) == 1
-
-    whole.kill()
-    whole.program = present
-    whole.start(SOON_S)
-    eventually(lambda: "rostra.0.5." not in server.api.get("/v1/agent/members").text, SOON_S, "gossip shows the new version")
-    server.start(SOON_S)
-    client.start(SOON_S)
-    write_and_read(client, "through-the-whole-server")
-    wait_for_verdict(server, "servers", "warning", "cannot use them: old-client")

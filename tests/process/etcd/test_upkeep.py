@@ -86,10 +86,9 @@ def test_a_small_etcd_takes_twice_its_quota_and_a_full_one_is_still_read(tmp_pat
         store(server, "again")
 
 
-@pytest.mark.parametrize("version", ["0.2.0", LAST])
-def test_servers_of_a_release_and_of_this_version_share_a_log_and_its_snapshots(tmp_path: Path, version: str) -> None:
+def test_servers_of_the_last_release_and_of_this_version_share_a_log_and_its_snapshots(tmp_path: Path) -> None:
     try:
-        released = prepared_version(commit_of(version))
+        released = prepared_version(commit_of(LAST))
     except NoHistory as reason:
         pytest.skip(str(reason))
     rng = random.Random(1)

@@ -19,8 +19,8 @@ from .history import History, Kind
 from .load import FLOODED, LARGE, PAST, REGISTERS, STATUS_S, TOKEN_USES, Load
 from .locks import KEPT, holder_in
 
-NAME_IN_USE: Final = re.compile("is in use by a (live node|node that may still be running)|a living node has the name")
-"""The servers' refusal of an intruder. The last alternative is from an older release (``ROSTRA_FAULTS_VERSION``)."""
+NAME_IN_USE: Final = re.compile("is in use by a (live node|node that may still be running)")
+"""The servers' refusal of an intruder."""
 LIMIT_S: Final = 45.0
 WORK_S: Final = 15.0
 """The part of a limit that needs the CPU. A missing node has the other 30 s to become critical."""
@@ -131,8 +131,6 @@ class Comparison:
         servers = [server for server in self._fleet.servers if server.is_on]
         while True:
             right, *own = await asyncio.gather(self._get(servers[0], path), *(self._get(each, f"{path}&stale") for each in servers))
-            if right.status == 404:  # an older version is under test
-                return []
             found = [f"{each.name} has {seen}, not {right}" for each, seen in zip(servers, own, strict=True) if seen.body != right.body]
             found += [] if right.body and right.body["Versions"] else [f"there are no versions: {right}"]
             if not found or self._history.now_s() > until_s:

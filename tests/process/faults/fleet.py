@@ -52,8 +52,8 @@ class Fleet:
     ) -> None:
         self.mode = mode
         self.has_acl = has_acl
-        self.has_runners = has_runners and program is None
-        """Whether the clients check external nodes. An older version cannot."""
+        self.has_runners = has_runners
+        """Whether the clients check external nodes."""
         self.more_flags: list[str] = []
         """For each node that starts from now on."""
         self._has_volumes = has_volumes

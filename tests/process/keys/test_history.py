@@ -1,4 +1,4 @@
-"""The history of keys over HTTP: beside etcd's revisions, on servers that die and are restored, and with agents of the last release."""
+"""The history of keys over HTTP: beside etcd's revisions, and on servers that die and are restored."""
 
 import base64
 import random
@@ -12,13 +12,10 @@ from tests.process.consensus.committed import log_of
 from tests.support.sizes import sized
 from tests.support.waiting import eventually
 
-from ..consensus.upgrades import roll
-from ..deploy.previous import NoHistory, commit_of, prepared_version
 from ..harness import etcd
 from ..harness.deployment import Deployment
 from ..harness.http import Api, index_of
-from ..harness.machines import Machine, Site, servers_in, started
-from ..harness.program import Program, prepared_rostra
+from ..harness.machines import Site, servers_in, started
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 
@@ -114,26 +111,9 @@ def agreed(servers: Site) -> Any:
     return expected[0]
 
 
-def use_through_an_old_client(servers: Site, old: Program, directory: Path) -> None:
-    first = servers.machines[0]
-    client = Machine(servers, "old", f"{NETWORK}.9", directory / "old").start(f"-retry-join={first.lan}", program=old)
-    try:
-        index = eventually(lambda: done(client.api, "PUT", "/v1/kv/c/old", 1), 30, "a write through the old client")
-        assert done(first.api, "PUT", "/v1/kv/c/old", 2) == index_of(client.api.get(f"/v1/kv/c/old?index={index}"))
-        assert [each["Value"] for each in first.api.get("/v1/kv-history/c/old").json()["Versions"]] == [encoded("2"), encoded("1")]
-    finally:
-        client.kill()
-        client.api.close()
-
-
-def test_servers_agree_after_an_upgrade_kills_a_snapshot_and_a_restore(tmp_path: Path) -> None:
-    try:
-        old = prepared_version(commit_of("0.3.0"))
-    except NoHistory as reason:
-        pytest.skip(str(reason))
+def test_servers_agree_after_kills_a_snapshot_and_a_restore(tmp_path: Path) -> None:
     servers = servers_in(tmp_path, 3, [SNAPSHOTS], network=NETWORK)
     first, _, last = servers.machines
-    last.program = old
 
     def write(count: int) -> None:
         for number in range(count):
@@ -142,11 +122,8 @@ def test_servers_agree_after_an_upgrade_kills_a_snapshot_and_a_restore(tmp_path:
 
     with started(servers):
         servers.wait_for_voters(3)
-        eventually(lambda: first.api.put(f"{PREFIXES}/c/").status_code == 501, 30, "an old server prevents it")
-        roll(servers, last, prepared_rostra())
         eventually(lambda: done(first.api, "PUT", f"{PREFIXES}/c/?keep=6"), 30, "history is enabled")
         write(10)
-        use_through_an_old_client(servers, old, tmp_path)
         last.kill()
         write(60)
         eventually(lambda: all(log_of(server).base > 40 for server in servers.up), 30, "the log is cut")

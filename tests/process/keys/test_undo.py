@@ -19,7 +19,6 @@ from rostra.cli.main import main
 from rostra.client import BadSetting, Client, Conflict, sync
 from tests.support.waiting import eventually
 
-from ..deploy.previous import NoHistory, commit_of, prepared_version
 from ..harness.deployment import Deployment, dev_agent
 
 pytestmark = pytest.mark.process
@@ -378,20 +377,3 @@ async def test_the_async_client_takes_indexes_and_times(closed: Deployment, kv: 
         assert state(keys) == {"c/a": (b"bad", 0)}
         with pytest.raises(BadSetting, match=r"^to: "):
             await client.keys.rollback("c/a", to=None)
-
-
-def test_an_agent_of_version_0_3_is_not_taken_for_an_empty_history(kv: Kv, tmp_path: Path) -> None:
-    old = dev_agent(tmp_path)
-    try:
-        old.program = prepared_version(commit_of("0.3.0"))
-    except NoHistory as reason:
-        pytest.skip(str(reason))
-    try:
-        old.start()
-        old.api.put("/v1/kv/c/a", 1)
-        for words in ("history c/a", "history enable c/", "history list", "diff c/a", "get -at 5 c/a", "rollback -yes -to 5 c/a"):
-            refused = kv(*words.split(), f"-http-addr={old.http_address}")
-            assert refused == (1, "", "Error! key history is not supported by this agent, or not by all servers\n")
-        assert old.api.get("/v1/kv/c/a?raw").text == "1"
-    finally:
-        old.stop()

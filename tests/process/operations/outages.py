@@ -16,7 +16,7 @@ from rostra.views.limits import DEFAULT_LIMITS
 from rostra.views.preloader import MAX_INSTANCES, MAX_SERVICES
 from tests.support.waiting import eventually
 
-from ..deploy.previous import commit_of, prepared_version
+from ..deploy.previous import LAST, commit_of, prepared_version
 from ..harness.http import PLAIN
 from ..harness.names import Resolver
 from ..harness.register import clients, transaction
@@ -76,7 +76,7 @@ class Outages(steps.Procedures):
     def old_peers(self):
         for server in self.servers[1:]:
             for role in FIVE:
-                server.replace(role, program=prepared_version(commit_of("0.10.0")), address=server[role].address)
+                server.replace(role, program=prepared_version(commit_of(LAST)))
             server.status_says(0)
 
     def switches(self, hints):

@@ -8,7 +8,7 @@ import time
 import uuid
 from pathlib import Path
 
-from ..deploy.previous import commit_of, prepared_version
+from ..deploy.previous import LAST, commit_of, prepared_version
 from ..harness import etcd
 from ..harness.hints import saved_reads_at
 from ..harness.program import prepared_rostra
@@ -42,7 +42,7 @@ class Operations:
             self.etcd = etcd.Etcd(new_volume(), 1)
             self.etcd.start()
             settings |= {"ROSTRA_CONSENSUS_ENGINE": "etcd", "ROSTRA_ETCD_ENDPOINTS": self.etcd.endpoints[0]}
-        program = prepared_version(commit_of("0.9.0")) if mode == "released" else None
+        program = prepared_version(commit_of(LAST)) if mode == "released" else None
         self.servers = [self._add_server(number + 1, settings, program) for number in range(int(settings["ROSTRA_BOOTSTRAP_EXPECT"]))]
         self.own = self.servers[0]
         self._bootstrap_acls()
@@ -291,13 +291,15 @@ class Procedures(Operations):
         own.serves()
         self._start(self.servers, empty=FIVE)
 
-    def upgrade(self, version=""):
-        """Replaces one service at a time. Version 0.9 does not follow gossip to a new address."""
-        program = prepared_version(commit_of(version)) if version else None
+    def upgrade(self, program=None):
+        """Replaces one service at a time."""
         for role in FIVE:
             self.own[role].remove(signal.SIGTERM)
-            self.own.replace(role, program=program, address=self.own[role].address if role == "gossip" else "")
+            self.own.replace(role, program=program)
             self.own.is_well()
+
+    def downgrade(self):
+        self.upgrade(prepared_version(commit_of(LAST)))
 
     def etcd_rollback(self):
         own, value, file = self.own, self.own.value, new_volume() / "etcd.db"
@@ -321,10 +323,9 @@ def main(operator_class):
             name, *arguments = step.split()
             getattr(operator, name)(*arguments)
             operator.own.is_well()
-            if step != "upgrade 0.9.0":  # which keeps its hints outside of the volume
-                operator.own.uses_hints("response")
-                if "etcd" not in mode:  # a follower would need a read grant, and so more reads than a busy machine can send in turn
-                    operator.own.until(operator.leader, "a leader").uses_hints("barrier")
+            operator.own.uses_hints("response")
+            if "etcd" not in mode:  # a follower would need a read grant, and so more reads than a busy machine can send in turn
+                operator.own.until(operator.leader, "a leader").uses_hints("barrier")
         for stranger in operator.strangers.values():
             stranger.is_well()
     finally:

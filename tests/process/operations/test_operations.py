@@ -40,7 +40,7 @@ FIXED = [
     "one: linearizable double consensus, linearizable returns consensus, linearizable returns consensus freeze",
     "one: linearizable unused_successor, double gossip, returns gossip",
     "three: linearizable double consensus succeeds, linearizable returns consensus, linearizable returns consensus freeze",
-    "released: upgrade, upgrade 0.9.0",
+    "released: upgrade, downgrade",
     "three: lose consensus, other_catalog, quorum_loss, restore, restore leave",
     "secure: move gossip, lose consensus, restore",
     "one: rebuild running, rebuild late, second_dns_of_rebuilt_server",

@@ -15,7 +15,7 @@ from rostra.common.admission.directory import AdmissionDirectory
 from rostra.v1.agentless_pb2 import ReportReplicaRequest
 from rostra.v1.agentless_pb2_grpc import AgentlessServiceStub
 from tests.process.admission.replicas import serves, start_replica
-from tests.process.deploy.previous import commit_of, prepared_version, since
+from tests.process.deploy.previous import LAST, commit_of, prepared_version
 from tests.process.etcd.cluster import on_etcd
 from tests.process.harness import etcd
 from tests.process.harness.defaults import SOON_S
@@ -240,9 +240,8 @@ def test_only_an_admitted_replica_slows_the_clock_and_a_clean_stop_does_not(tmp_
 
 
 @pytest.mark.parametrize("older", ["replica", "follower", "leader"])
-@pytest.mark.parametrize("version", since("0.9.0"))
-def test_heartbeats_with_an_older_process(owned, tmp_path, version, older):
-    program = prepared_version(commit_of(version))
+def test_heartbeats_with_a_process_of_the_last_release(owned, tmp_path, older):
+    program = prepared_version(commit_of(LAST))
     with servers_in(tmp_path, 0, [SHORT_SESSIONS], network="127.60.74") as site:
         leader = site.machine("leader").start("-server", "-bootstrap", program=program if older == "leader" else None)
         follower = site.machine("follower").start("-server", f"-retry-join={leader.lan}", program=program if older == "follower" else None)

@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.waiting import Stopwatch, eventually
 
-from ..deploy.previous import NoHistory, commit_of, prepared_version
+from ..deploy.previous import LAST, NoHistory, commit_of, prepared_version
 from ..harness.defaults import SOON_S
 from ..harness.deployment import HOST, ROLES
 
@@ -76,11 +76,11 @@ def test_not_even_the_first_response_has_a_result_from_before_the_reboot(switche
     assert code == "NXDOMAIN"
 
 
-def test_a_leader_of_version_0_12_returns_the_services_too(rebooted):
+def test_a_leader_of_the_last_release_returns_the_services_too(rebooted):
     node, _ = rebooted
     current = node.program
     try:
-        node.program = prepared_version(commit_of("0.12.0"))
+        node.program = prepared_version(commit_of(LAST))
     except NoHistory as reason:
         pytest.skip(str(reason))
     eventually(lambda: "_node_unchecked" in checks(node), SOON_S, "the leader adds its check")

@@ -19,7 +19,7 @@ from rostra.version import VERSION
 from tests.support.builders import context_for
 from tests.support.waiting import eventually
 
-from ..deploy.previous import commit_of, prepared_version
+from ..deploy.previous import LAST, commit_of, prepared_version
 from ..harness.defaults import SOON_S
 from ..harness.deployment import FIVE, dev_services, durable_agent
 from ..harness.machines import site_in
@@ -159,7 +159,7 @@ def test_a_bootstrap_server_that_has_lost_its_log_rejoins(tmp_path, roles):
 def test_a_replica_shows_its_address_and_the_version_of_each_service(tmp_path):
     with site_in(tmp_path) as site:
         server = site.machine("server").start("-server", "-bootstrap", roles=("gossip", "consensus"))
-        server.start("-server", roles=("catalog",), program=prepared_version(commit_of("0.8.0")))
+        server.start("-server", roles=("catalog",), program=prepared_version(commit_of(LAST)))
         replica = site.machine("replica").start(f"-servers={server.host}", roles=("gateway",)).responds()
 
         def status():
@@ -168,7 +168,7 @@ def test_a_replica_shows_its_address_and_the_version_of_each_service(tmp_path):
 
         found = eventually(status, SOON_S)
         assert found["replicas"][0]["address"].startswith("127.")  # not that of consensus, which calls over a socket
-        assert [each["version"] for each in found["server_services"]] == [VERSION, VERSION, "0.8.0"]
-        assert re.search(r"server +catalog +\w+ +0\.8\.0", replica.run("status").stdout)
+        assert [each["version"] for each in found["server_services"]] == [VERSION, VERSION, LAST]
+        assert re.search(rf"server +catalog +\w+ +{LAST}", replica.run("status").stdout)
         [row] = replica.api.get("/v1/console/cluster").json()["servers"]
-        assert row["roles"]["catalog"]["processes"][0]["version"] == "0.8.0"
+        assert row["roles"]["catalog"]["processes"][0]["version"] == LAST
