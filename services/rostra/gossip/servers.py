@@ -23,6 +23,7 @@ from rostra.gossip.serf.queries import QueryRequest, QueryResponded
 from rostra.gossip.serf.query_responses import CONFLICT_QUERY
 from rostra.gossip.wire import limits
 from rostra.gossip.wire.filters import TagFilter
+from rostra.version import is_too_old, too_old_message
 
 log = logging.getLogger("rostra.gossip")
 
@@ -55,6 +56,8 @@ def _report(pool: Pool, member: Member, known: set[str]) -> None:
         known.add(member.name)
         where = {"server": member.name, "address": server_address(member), "datacenter": datacenter}
         log.info("adding %s server", pool.config.pool.upper(), extra=where)
+        if is_too_old(build := member.tags.get("build", "")):
+            log.warning("this server is too old", extra={"reason": too_old_message(f"server {member.name}", build)})
         if source := other_source(pool.config.bind_host, member.address):  # gRPC cannot choose the source address
             about = {**where, "from": source, "bind": pool.config.bind_host}
             log.warning("calls to this server do not come from the bind address: its firewall must admit both addresses", extra=about)
