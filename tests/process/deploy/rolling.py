@@ -1,181 +1,126 @@
-"""Three servers replaced one after the other while clients write: no write may fail, none that was acknowledged may be missing.
+"""Three servers whose programs are replaced one at a time, under ``Load``.
 
-Manually, ``python -m tests.process.deploy.rolling`` goes from the last version (``previous.py``) to this one, and ``-from PATH`` from any
-that is installed. A client asks any server, and another one when it is refused a connection, as clients of a fleet do; a response that is
-no success, and a connection that breaks while a response is due, is a failed write.
+``python -m tests.process.deploy.rolling`` upgrades from the last release to this version, and with ``-from PATH`` from any installed one.
 """
 
 import argparse
 import os
+import signal
 import sys
 import tempfile
-import threading
-import time
-from collections.abc import Sequence
-from contextlib import closing
+from collections.abc import Generator, Sequence
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-import httpx
-
-from rostra.views.access.callers import UNREACHABLE
-from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
-from ..harness.http import PLAIN
-from ..harness.program import Program, prepared_rostra, this_rostra
-from .moving import Server, agreed_leader
+from ..admission.secrets import init, token_in
+from ..etcd.cluster import LONG_LEASES
+from ..harness import etcd
+from ..harness.defaults import SOON_S
+from ..harness.machines import Machine, Site, site_in
+from ..harness.program import Program, this_rostra
+from .load import Load
 from .previous import LAST, commit_of, program_of
 
-WRITE_LIMIT_S = 15.0
-"""Longer than a server holds a write while there is no leader (7 s)."""
-PAUSE_S = 0.02
-REUSED_S = 0.1
-"""A connection that was idle for longer is not used again: a server that stops closes idle ones after 0.25 s, and a request that is sent at
-that moment is lost."""
-SETTLED_S = 60.0
-FIRST_HOST = 181
-
-
-class Writers:
-    """Threads that register nodes of growing numbers, from entering to leaving."""
-
-    def __init__(self, servers: Sequence[Server], count: int) -> None:
-        self.acknowledged: list[str] = []
-        self.failed: list[str] = []
-        self.slowest_s = 0.0
-        self.handed_over = False
-        """Whether the leader that was stopped handed over first."""
-        self._servers = servers
-        self._headers = {"X-Consul-Token": servers[0].api.token}
-        self._stop = threading.Event()
-        self._threads = [threading.Thread(target=self._run, args=(number,), daemon=True) for number in range(count)]
-
-    def __enter__(self) -> Writers:
-        for thread in self._threads:
-            thread.start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._stop.set()
-        for thread in self._threads:
-            thread.join(3 * WRITE_LIMIT_S)
-
-    def wait_for_more(self, count: int) -> None:
-        """Until that many more writes are acknowledged."""
-        wanted = len(self.acknowledged) + count
-        eventually(lambda: len(self.acknowledged) >= wanted, SETTLED_S, "writes go on")
-
-    def _run(self, number: int) -> None:
-        turn = 0
-        limits = httpx.Limits(keepalive_expiry=REUSED_S)
-        with httpx.Client(timeout=WRITE_LIMIT_S, limits=limits, headers=self._headers, **PLAIN) as client:
-            while not self._stop.is_set():
-                turn += 1
-                self._write(client, f"w{number}-{turn}", turn)
-                self._stop.wait(PAUSE_S)
-
-    def _write(self, client: httpx.Client, name: str, turn: int) -> None:
-        started = time.monotonic()
-        for attempt in range(len(self._servers)):
-            server = self._servers[(turn + attempt) % len(self._servers)]
-            address = server.http
-            began, steps = time.monotonic(), {}
-            trace = {"trace": lambda step, _, steps=steps: steps.setdefault(step, time.monotonic())}
-            try:
-                response = client.put(
-                    f"http://{address}/v1/catalog/register", json={"Node": name, "Address": "127.0.0.9"}, extensions=trace
-                )
-            except httpx.ConnectError:
-                continue  # nothing was sent: the next server
-            except httpx.HTTPError as error:
-                if steps.get("http11.receive_response_headers.started", began) - began > REUSED_S:
-                    continue  # a busy machine held this thread up before it had sent the request, so the connection was idle
-                self.failed.append(f"{name} at {address}: {type(error).__name__}: {error}")
-                return
-            if UNREACHABLE in response.text and server.program not in (this_rostra(), prepared_rostra()):
-                continue  # version 0.2.0 refuses every token if it has not found a server within a second of its start
-            if response.status_code == 200:
-                self.acknowledged.append(name)
-                self.slowest_s = max(self.slowest_s, time.monotonic() - started)
-            else:
-                self.failed.append(f"{name} at {address}: {response.status_code} {response.text.strip()}")
-            return
-        self.failed.append(f"{name}: no server took a connection")
+RAFT, ETCD = "raft", "etcd"
+PATIENT_GOSSIP = "-hcl=gossip_lan { suspicion_mult = 60 }"
+"""A restart on a busy machine takes longer than gossip waits by default, which would invalidate the node's sessions."""
 
 
 class Rolling:
-    """Three servers, whose programs are replaced one at a time. They have ``flags``, and are asked with ``token``."""
+    """Three servers on ``site``, each with a process for each of ``roles``. Any agent that a test adds to the site joins them."""
 
-    def __init__(self, directory: Path, flags: Sequence[str] = (), token: str = "") -> None:
-        self.ports = Ports.free(f"127.0.0.{FIRST_HOST}")
-        flags = ["-bootstrap-expect=3", *flags]
-        self.servers = [
-            Server(directory / f"s{number}", f"s{number}", f"127.0.0.{FIRST_HOST + number}", self.ports, flags, token=token)
-            for number in range(3)
-        ]
+    def __init__(self, site: Site, engine: str, roles: Sequence[str]) -> None:
+        self.site = site
+        self.servers = [site.machine(f"s{number}", "-server", "-bootstrap-expect=3") for number in (1, 2, 3)]
+        self._engine = engine
+        self._roles = roles
+        site.flags += [f"-retry-join={server.lan}" for server in self.servers]
 
-    def start(self, program: Program) -> None:
-        for server in self.servers:
-            server.start(self._others(server), program)
-        for server in self.servers:
-            server.wait_until_serving()
+    def start(self, program: Program, servers: Sequence[Machine] = ()) -> None:
+        """Starts these servers, or else all, and waits until they serve."""
+        for server in servers or self.servers:
+            server.api.act_for(self.site.token)
+            server.start(roles=self._roles, program=program)
+        for server in servers or self.servers:
+            self.wait_until_serving(server)
 
-    def leader(self) -> Server:
-        name = eventually(lambda: agreed_leader(self.servers), SETTLED_S, "all name the same leader")
-        return next(server for server in self.servers if server.name == name)
+    def wait_until_serving(self, server: Machine) -> None:
+        """Waits until all processes of the server are ready, and a linearizable read shows it as a healthy node."""
 
-    def leader_last(self) -> list[Server]:
+        def serves() -> bool:
+            listed = server.api.get("/v1/console/status").raise_for_status().json()["services"]
+            started = {(process.pid, "running") for process in server.processes if process.is_running}
+            assert {(each["pid"], each["state"]) for each in listed} == started
+            checks = server.api.get(f"/v1/health/node/{server.name}?consistent").json()
+            return ("serfHealth", "passing") in [(check["CheckID"], check["Status"]) for check in checks]
+
+        eventually(serves, SOON_S, f"{server.name} serves")
+
+    def leader(self) -> Machine:
+        return self.site.wait_for_leader()
+
+    def leader_last(self) -> list[Machine]:
         leader = self.leader()
-        return [*self._others(leader), leader]
+        return [*(server for server in self.servers if server is not leader), leader]
 
-    def make_leader(self, server: Server) -> None:
-        """Transfers leadership to this server, unless it has it."""
+    def make_leader(self, *servers: Machine) -> None:
+        """Transfers leadership until one of these servers has it. Only Raft lets the caller choose the successor."""
+        api = servers[0].api
+        successor = f"?id={api.get('/v1/agent/self').json()['Config']['NodeID']}" if self._engine == RAFT else ""
 
         def leads() -> bool:
-            if self.leader() is server:
+            if self.leader() in servers:
                 return True
-            node_id = server.api.get("/v1/agent/self").json()["Config"]["NodeID"]
-            server.api.ask("POST", f"/v1/operator/raft/transfer-leader?id={node_id}")
+            api.ask("POST", f"/v1/operator/raft/transfer-leader{successor}")
             return False
 
-        eventually(leads, SETTLED_S, f"{server.name} leads")
+        eventually(leads, SOON_S, f"one of {[server.name for server in servers]} leads")
 
-    def replace(self, server: Server, program: Program, load: Writers) -> None:
-        """Stops a server while writes go on, and returns when it serves with this program."""
-        load.wait_for_more(len(self.servers))
-        output = server.stop()
-        load.handed_over |= "leadership transferred" in output or "leadership handed over" in output  # the latter up to version 0.11
-        server.start(self._others(server), program)
-        server.wait_until_serving()
-        self.leader()
+    def replace(self, server: Machine, program: Program, load: Load) -> None:
+        """Restarts each process of a server in turn with this program, while the load goes on."""
+        for process in [each for each in server.processes if each.is_running]:
+            load.wait_for_more()
+            process.send(signal.SIGTERM)
+            assert process.wait(SOON_S) == 0, process.output
+            server.start(roles=process.arguments[:1], program=program)
+            self.wait_until_serving(server)
+            self.leader()
 
-    def find_missing(self, load: Writers) -> None:
-        """Adds the acknowledged writes that a server does not have to the failed ones."""
-        for server in self.servers:
-            found = {node["Node"] for node in server.api.get("/v1/catalog/nodes").json()}
-            load.failed += [f"{name} was acknowledged, and is missing on {server.name}" for name in load.acknowledged if name not in found]
-
-    def close(self) -> None:
-        for server in self.servers:
-            server.kill()
-
-    def _others(self, server: Server) -> list[Server]:
-        return [each for each in self.servers if each is not server]
+    def upgrade(self, program: Program, load: Load) -> None:
+        """Replaces every server, the leader last."""
+        *followers, last = self.leader_last()
+        for server in followers:
+            self.replace(server, program, load)
+        self.make_leader(last)  # a stall may have caused an election meanwhile
+        self.replace(last, program, load)
+        load.wait_for_more()
 
 
-def restart_all(directory: Path, old: Program, new: Program, *, writers: int = 3) -> Writers:
-    """Starts three servers of ``old`` and replaces each by ``new``, the leader last, while ``writers`` write. Returns their results,
-    ``failed`` being also acknowledged writes that are missing at the end."""
-    with closing(Rolling(directory)) as cluster:
-        cluster.start(old)
-        with Writers(cluster.servers, writers) as load:
-            *followers, last = cluster.leader_last()
-            for server in followers:
-                cluster.replace(server, new, load)
-            cluster.make_leader(last)  # a stall may have caused an election meanwhile
-            cluster.replace(last, new, load)
-        cluster.find_missing(load)
-        return load
+@contextmanager
+def rolling_in(directory: Path, *flags: str, engine: str = RAFT, roles: Sequence[str] = ("agent",)) -> Generator[Rolling]:
+    """Yields the servers, and kills every process at the end. ``flags`` are for all agents. Their output is added to any error."""
+    with ExitStack() as stack:
+        if engine == ETCD:
+            (endpoint,) = stack.enter_context(etcd.started(etcd.Etcd(directory, 1, LONG_LEASES))).endpoints
+            flags += ("-consensus-engine=etcd", f"-etcd-endpoint={endpoint}")
+        site = stack.enter_context(site_in(directory, "-retry-interval=1s", "-serf-wan-port=-1", PATIENT_GOSSIP, *flags))
+        try:
+            yield Rolling(site, engine, roles)
+        except BaseException as error:
+            error.add_note(site.output)
+            raise
+
+
+def make_secure(cluster: Rolling, program: Program) -> None:
+    """Runs ``rostra init`` of this program, and gives the secrets to the servers."""
+    site = cluster.site
+    site.program = program
+    secrets = init(site, "secrets", f"-servers={','.join(f'{server.host}:{site.admission_port}' for server in cluster.servers)}")
+    site.token = token_in(secrets)
+    for server in cluster.servers:
+        server.flags.append(f"-init-from={secrets}/cluster.json")
 
 
 def main() -> int:
@@ -183,13 +128,15 @@ def main() -> int:
     parser.add_argument("-from", dest="old", default="", help="command of the version to begin with, as PATH/bin/rostra")
     parser.add_argument("-writers", type=int, default=3)
     options = parser.parse_args()
-    with tempfile.TemporaryDirectory() as directory:
-        old = Program([os.path.abspath(options.old)]) if options.old else program_of(commit_of(LAST), Path(directory) / "old")
-        load = restart_all(Path(directory), old, this_rostra(), writers=options.writers)
-    print(f"{len(load.acknowledged)} writes acknowledged, {len(load.failed)} failed, the slowest took {load.slowest_s:.2f} s")
-    for line in load.failed:
+    with tempfile.TemporaryDirectory() as directory, rolling_in(Path(directory)) as cluster:
+        cluster.start(Program([os.path.abspath(options.old)]) if options.old else program_of(commit_of(LAST), Path(directory) / "old"))
+        with Load(cluster.servers, options.writers) as load:
+            cluster.upgrade(this_rostra(), load)
+        problems = load.failed + load.losses(cluster.servers)
+    print(f"{len(load.acknowledged)} writes acknowledged, {len(problems)} problems, the slowest write took {load.slowest_s:.2f} s")
+    for line in problems:
         print(line, file=sys.stderr)
-    return 1 if load.failed else 0
+    return 1 if problems else 0
 
 
 if __name__ == "__main__":

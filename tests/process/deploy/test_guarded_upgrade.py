@@ -1,4 +1,4 @@
-"""A cluster of the released version with access control and encrypted gossip is upgraded server by server, with and without mutual TLS.
+"""A cluster of the last release with access control and encrypted gossip is upgraded server by server, with and without mutual TLS.
 Its client agent is not upgraded, and keeps working. At the end, one server goes back."""
 
 from collections.abc import Iterator
@@ -16,13 +16,13 @@ from ..access.entrances.calls import SERVER_PORT, Caller, Connection, Listener, 
 from ..access.entrances.cluster import tls_flag
 from ..access.entrances.records import must, new_id
 from ..access.guarded import REFUSED, ROOT
+from ..harness.defaults import SOON_S
 from ..harness.http import index_of
-from ..harness.names import Resolver
+from ..harness.machines import Machine
 from ..harness.program import Program, prepared_rostra
 from ..tls.pki import Pki
-from .moving import Server
-from .previous import NoHistory, commit_of, prepared_version
-from .rolling import FIRST_HOST, SETTLED_S, Rolling, Writers
+from .load import Load
+from .rolling import Rolling, rolling_in
 
 pytestmark = pytest.mark.process
 
@@ -33,34 +33,20 @@ OPERATOR = 'operator = "write" keyring = "read"'
 NOBODY = {"X-Consul-Token": ""}
 
 
-@pytest.fixture(scope="module")
-def old() -> Program:
-    try:
-        return prepared_version(commit_of("0.2.0"))
-    except NoHistory as error:
-        pytest.skip(str(error))
-
-
-class Upgraded(Rolling):
+class Guarded:
     """The servers, and a client agent."""
 
-    def __init__(self, directory: Path, pki: Pki | None) -> None:
+    def __init__(self, rolling: Rolling, pki: Pki | None) -> None:
+        self.rolling = rolling
+        self.client = rolling.site.machine("client")
         self._pki = pki
-        self.pool = ThreadPoolExecutor(1)
         self._certificate = pki.make("client") if pki else None
-        super().__init__(directory, [*GUARDED, *([tls_flag(pki, pki.make("server"))] if pki else [])], ROOT)
-        flags = [*GUARDED, *([tls_flag(pki, self._certificate)] if pki else [])]
-        self.client = Server(directory / "client", "client", f"127.0.0.{FIRST_HOST + 3}", self.ports, flags, token=ROOT, is_client=True)
-
-    def start(self, program: Program) -> None:
-        self.client.start(self.servers, program)
-        super().start(program)
-        self.client.wait_until_serving()
-
-    def close(self) -> None:
-        self.client.kill()
-        super().close()
-        self.pool.shutdown()
+        rolling.site.token = ROOT
+        if pki:
+            self.client.flags.append(tls_flag(pki, self._certificate))
+            of_servers = tls_flag(pki, pki.make("server"))
+            for server in rolling.servers:
+                server.flags.append(of_servers)
 
     def token(self, name: str, rules: str) -> dict[str, str]:
         """The header for a new token."""
@@ -69,23 +55,24 @@ class Upgraded(Rolling):
 
     def proposals_of_a_stranger(self) -> set[Outcome]:
         """What the servers answer to a caller without a token, who has a client's certificate if there is TLS."""
-        words = {"$last_name": "s0", "$last_id": new_id(), "$datacenter": "dc1"}
+        words = {"$last_name": "s1", "$last_id": new_id(), "$datacenter": "dc1"}
         authority, outcomes = self._pki.ca_file if self._pki else None, set()
-        for server in self.servers:
-            listener = Listener(SERVER_PORT, server.name, server.raft, words, authority, "server.dc1.consul")
+        for server in self.rolling.servers:
+            listener = Listener(SERVER_PORT, server.name, f"{server.host}:{server.ports.server}", words, authority, "server.dc1.consul")
             with closing(Connection(listener, Caller("a stranger", certificate=self._certificate))) as connection:
                 outcomes.add(connection.ask(methods.proposal(methods.new_token(new_id()))).outcome)
         return outcomes
 
 
 @pytest.fixture(params=["TLS", "no TLS"])
-def cluster(request: pytest.FixtureRequest, tmp_path: Path, old: Program) -> Iterator[Upgraded]:
-    with closing(Upgraded(tmp_path, Pki(tmp_path / "pki") if request.param == "TLS" else None)) as made:
-        made.start(old)
+def guarded(request: pytest.FixtureRequest, tmp_path: Path, last_release: Program) -> Iterator[Guarded]:
+    with rolling_in(tmp_path, *GUARDED) as rolling:
+        made = Guarded(rolling, Pki(tmp_path / "pki") if request.param == "TLS" else None)
+        rolling.start(last_release, rolling.site.machines)
         yield made
 
 
-def use(client: Server, name: str, program: dict[str, str], operator: dict[str, str]) -> None:
+def use(client: Machine, name: str, program: dict[str, str], operator: dict[str, str]) -> None:
     """Does at a client agent what programs and operators do. Each request is refused without its token."""
 
     def ask(method: str, path: str, token: dict[str, str], body: object = None) -> object:
@@ -98,36 +85,34 @@ def use(client: Server, name: str, program: dict[str, str], operator: dict[str, 
     assert ask("PUT", f"/v1/kv/{name}", program, name) is True
     assert ask("GET", f"/v1/kv/{name}?raw", program) == name
     ask("PUT", "/v1/agent/service/register", program, {"Name": name, "Address": "127.0.0.9"})
-    resolver = Resolver(client.host, client.ports.dns)
-    eventually(lambda: resolver.addresses(f"{name}.service.consul") == ["127.0.0.9"], SETTLED_S, f"DNS has {name}")
+    eventually(lambda: client.dns.addresses(f"{name}.service.consul") == ["127.0.0.9"], SOON_S, f"DNS has {name}")
     assert len(ask("GET", "/v1/operator/raft/configuration", operator)["Servers"]) == 3
-    eventually(lambda: GOSSIP_KEY in ask("GET", "/v1/operator/keyring", operator)[0]["Keys"], SETTLED_S, "all members name the key")
+    eventually(lambda: GOSSIP_KEY in ask("GET", "/v1/operator/keyring", operator)[0]["Keys"], SOON_S, "all members name the key")
 
 
-def test_servers_are_upgraded_under_writes_and_an_old_client_agent_keeps_working(cluster: Upgraded, old: Program) -> None:
-    client, program, operator = cluster.client, cluster.token("program", RULES), cluster.token("operator", OPERATOR)
+def test_servers_are_upgraded_under_writes_and_an_old_client_agent_keeps_working(guarded: Guarded, last_release: Program) -> None:
+    cluster, client = guarded.rolling, guarded.client
+    program, operator = guarded.token("program", RULES), guarded.token("operator", OPERATOR)
 
-    def replace(server: Server, version: Program, name: str) -> None:
+    def replace(server: Machine, version: Program, name: str) -> None:
         """A blocking query waits at the client agent meanwhile, for a key that is written afterwards."""
         path = f"/v1/kv/{name}?raw"
         index = index_of(client.api.get(path, headers=program))
-        woken = cluster.pool.submit(client.api.get, f"{path}&index={index}&wait=5m", within_s=SETTLED_S, headers=program)
+        woken = pool.submit(client.api.get, f"{path}&index={index}&wait=5m", within_s=SOON_S, headers=program)
         cluster.replace(server, version, load)
         use(client, name, program, operator)
-        assert woken.result(SETTLED_S).json() == name
+        assert woken.result(SOON_S).json() == name
 
-    with Writers(cluster.servers, 2) as load:
+    with ThreadPoolExecutor(1) as pool, Load(cluster.servers) as load:
         use(client, "before", program, operator)
-        assert cluster.proposals_of_a_stranger() == {Outcome.ANSWERED}, "the released version takes this request"
         for server in cluster.leader_last():
             replace(server, prepared_rostra(), f"new-{server.name}")
-        eventually(lambda: cluster.proposals_of_a_stranger() == {Outcome.REFUSED}, 10.0, "the servers refuse a stranger")
+        eventually(lambda: guarded.proposals_of_a_stranger() == {Outcome.REFUSED}, 10.0, "the servers refuse a stranger")
 
         first = cluster.leader()
         moved = client.api.ask("POST", "/v1/operator/raft/transfer-leader", headers=operator)
         assert moved.status_code == 200, moved.text
-        eventually(lambda: cluster.leader() is not first, SETTLED_S, "another server leads")
-        replace(first, old, "back")
+        eventually(lambda: cluster.leader() is not first, SOON_S, "another server leads")
+        replace(first, last_release, "back")
         assert first.api.put("/v1/kv/through-the-old-server", "x").json() is True
-    cluster.find_missing(load)
-    assert load.failed == []
+    assert load.failed + load.losses(cluster.servers) == []
