@@ -40,11 +40,6 @@ class NoHistory(Exception):
     """Says why the released version cannot be had here."""
 
 
-def since(version: str) -> list[str]:
-    """Returns this release and all later ones."""
-    return list(RELEASES)[list(RELEASES).index(version) :]
-
-
 def commit_of(version: str) -> str:
     """Returns the commit of a release. Raises ``NoHistory`` if this repository does not have it."""
     name = RELEASES[version]

@@ -10,25 +10,14 @@ from tests.process.harness.defaults import SOON_S
 from tests.process.harness.deployment import Deployment
 from tests.process.harness.fleet import AGENTS, Fleet
 from tests.process.harness.machines import site_in
-from tests.process.harness.program import Program
 from tests.process.harness.replicas import Replica
 from tests.process.links.clusters import POLICY, RULES, Cluster, Pair, cluster_in
 from tests.process.links.network import Network
 from tests.support.waiting import eventually
 
-from .previous import NoHistory, commit_of, prepared_version
-
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 
 IMPATIENT = '-hcl=performance { rpc_hold_timeout = "1s" }'
-
-
-@pytest.fixture
-def old_program() -> Program:
-    try:
-        return prepared_version(commit_of("0.11.0"))
-    except NoHistory as error:
-        pytest.skip(str(error))
 
 
 def assert_names_both_versions(text: str) -> None:
@@ -41,10 +30,10 @@ def assert_refused(node: Deployment, method: str, path: str) -> None:
     assert_names_both_versions(response.text)
 
 
-def test_a_client_and_a_replica_refuse_the_server_until_it_is_upgraded(tmp_path, old_program) -> None:
+def test_a_client_and_a_replica_refuse_the_server_until_it_is_upgraded(tmp_path, too_old) -> None:
     fleet = Fleet(tmp_path, AGENTS, block=234, servers=1)
     (server,) = fleet.servers
-    new_program, server.program = server.program, old_program
+    new_program, server.program = server.program, too_old
     replica = Replica(tmp_path / "replica", [server], IMPATIENT)
     with fleet.running():
         client = fleet.add_client("c1", IMPATIENT)
@@ -71,10 +60,10 @@ def test_a_client_and_a_replica_refuse_the_server_until_it_is_upgraded(tmp_path,
             replica.stop()
 
 
-def test_an_old_datacenter_gets_no_request(tmp_path, old_program) -> None:
+def test_an_old_datacenter_gets_no_request(tmp_path, too_old) -> None:
     new = Fleet(tmp_path, AGENTS, block=235, servers=1, datacenter="new", flags=[IMPATIENT])
     old = Fleet(tmp_path, AGENTS, block=236, servers=1, datacenter="old")
-    client, old.servers[0].program = new.add_client("c1"), old_program
+    client, old.servers[0].program = new.add_client("c1"), too_old
     with new.running(), old.running():
         new.servers[0].cli("join", "-wan", f"{old.servers[0].address}:{old.ports.serf_wan}")
         eventually(lambda: assert_refused(client, "GET", "/v1/catalog/nodes?dc=old") is None, SOON_S)
@@ -83,10 +72,10 @@ def test_an_old_datacenter_gets_no_request(tmp_path, old_program) -> None:
         assert (old.servers[0].api.get("/v1/kv/a").status_code, old.servers[0].api.get("/v1/session/list").json()) == (404, [])
 
 
-def test_a_link_to_an_old_provider_is_down(tmp_path, old_program) -> None:
+def test_a_link_to_an_old_provider_is_down(tmp_path, too_old) -> None:
     (tmp_path / "west").mkdir()
     with cluster_in(tmp_path / "east", "east") as reader, site_in(tmp_path / "west") as site:
-        site.program = old_program
+        site.program = too_old
         provider = Cluster(site, "west", 1, "raft")
         provider.start()
         for cluster in (reader, provider):
