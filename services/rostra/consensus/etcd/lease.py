@@ -106,6 +106,8 @@ class LeaseHolder:
                     raise
                 except TooOld as error:
                     self._report("waiting for an old server to stop", error)
+                    with contextlib.suppress(RostraError):
+                        await self._follower.read_to_end(LEASE_S)  # without a lease, nothing else shows whether etcd responds
                 except RostraError as error:
                     self._report("failed to obtain a lease from etcd", error)
                     if isinstance(error, OutOfSpace):
