@@ -194,35 +194,6 @@ def test_the_overview_labels_a_node_that_stops_during_maintenance(visitor: Visit
     expect(row(visitor, "app-3").get_by_role("cell").first).to_have_text("maintenance")
 
 
-def with_older_servers(visitor: Visitor, name: str) -> None:
-    """Answers a list as servers of version 0.11 do: they ignore ``maintenance=separate``, and do not list what is in maintenance."""
-
-    def older(route: Route) -> None:
-        response = route.fetch(url=route.request.url.replace("maintenance=separate", "maintenance=")).json()
-        route.fulfill(json=response | {"maintenance": []})
-
-    without_streams(visitor)
-    visitor.page.route(f"**/v1/console/{name}?*", older)
-
-
-def test_the_status_of_a_service_agrees_with_the_counts_of_older_servers(visitor: Visitor, scene: Scene) -> None:
-    scene.maintain("mail-1")
-    with_older_servers(visitor, "services")
-    visitor.open("dc1/services")
-    expect(visitor.page.get_by_role("group", name="Status").get_by_role("button")).to_have_text(["all 3", "1 critical", "2 passing"])
-    expect_state(row(visitor, "mail"), "critical")
-    expect(row(visitor, "mail")).to_contain_text("1 in maintenance")
-
-
-def test_the_overview_has_no_note_about_a_list_that_older_servers_lack(visitor: Visitor, scene: Scene) -> None:
-    scene.maintain("app-2")
-    with_older_servers(visitor, "now")
-    visitor.open()
-    expect(row(visitor, "app-2")).to_have_count(0)
-    expect(heading(visitor)).to_have_text("1 service in maintenance · 1 node in maintenance")
-    expect(visitor.page.locator("main")).not_to_contain_text("Showing 0 of")
-
-
 def open_map(visitor: Visitor, failed: str = "") -> None:
     """Opens a map on which gossip reports every node as alive, except ``failed``."""
     response = coordinates(4, WORLD, 0.3)

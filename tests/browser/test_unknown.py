@@ -215,12 +215,11 @@ def test_now_has_a_line_for_each_certificate_that_ends_soon(visitor: Visitor) ->
         {"node": "s1", "use": "internal_rpc", "ends_ms": 1000, "state": "critical"},
         {"node": "s2", "use": "https", "ends_ms": (time.time() + 12.5 * 86_400) * 1000, "state": "warning"},
     ]
-    alter(visitor, "now", certificates={"rows": rows, "count": 2, "unreported": 3})
+    alter(visitor, "now", certificates={"rows": rows, "count": 2})
     main = show(visitor, "all", "now")
     expect(main.get_by_role("heading", level=1)).to_contain_text("2 nodes need a new certificate")
     expect(main.get_by_role("row", name="certificate of s1")).to_contain_text("Expired on 1 Jan 1970, 00:00:01. Used for TLS")
     expect(main.get_by_role("row", name="certificate of s2")).to_contain_text("Expires in 12 days")
-    expect(main).to_contain_text("3 agents have an older version")
 
 
 def test_status_shows_the_verdicts_of_the_command_and_the_services(visitor: Visitor, town: Deployment) -> None:

@@ -148,7 +148,7 @@ def test_history_that_is_off_or_cannot_be_read_is_not_shown_as_empty(visitor: Vi
     visitor.open("dc1/kv/other/key")
     expect(page.get_by_text("History is disabled for this key")).to_contain_text("rostra kv history enable 'other/'")
     visitor.allow("status of 501")
-    page.route("**/v1/kv-history/**", lambda route: route.fulfill(status=501, body="the servers have an older version"))
+    page.route("**/v1/kv-history/**", lambda route: route.fulfill(status=501, body="this request is not supported"))
     for path in ("dc1/kv/shop/older", "dc1/kv/shop/?deleted=1"):
         visitor.open(path)
         expect(page.get_by_text("History is unavailable.")).to_be_visible()

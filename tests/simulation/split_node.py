@@ -151,7 +151,7 @@ class SimulatedNode:
             restarts.set()
 
         context = SimpleNamespace(identity=identity, settings=settings, stop=restart)
-        relay = Relay(own, self, directory.path, None, identity, take_node_id=lambda node_id: adopt_node_id(context, node_id))
+        relay = Relay(own, self, directory.path, identity, take_node_id=lambda node_id: adopt_node_id(context, node_id))
         self._port.relay = relay
         self._port.status = gossip_pb2.GetStatusResponse(
             node={"name": self.name, "id": node_id, "datacenter": "dc1"},

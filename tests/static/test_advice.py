@@ -124,7 +124,6 @@ FOLLOWED = {
     ],
 }
 EXCLUDED = {
-    ("announced_port.py", "First upgrade or remove"): "removes a member, not data",
     ("rotate_all.py", "Revoke the etcd login"): "revokes a credential",
     ("rotate_all.py", "Logins through the auth method"): "revokes a credential",
     ("rotate_token.py", "initial_management"): "revokes a credential",

@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -55,7 +56,7 @@ class Machine:
         self.identity = Identity(self.name, node_id, "dc1", "127.0.0.1", "127.0.0.1", server=True)
         self.consensus = Consensus(node_id=node_id, store=MemoryStore(node_id), snapshots=MemorySnapshots(), timing=scaled_timing(1))
         self.promises = Promises(self.consensus, None, self.expect)
-        self.servicer = RaftServicer(self.consensus, self.identity, self.promises)
+        self.servicer = RaftServicer(self.consensus, self.identity, self.promises, AsyncMock())
         self.world.disks.append(self.consensus)
 
     def crash(self) -> None:
@@ -84,7 +85,6 @@ class Machine:
             peers=surroundings,
             expect=self.expect,
             first_index=1,
-            first_index_without_jumps=1,
             own_address=self.name,
             servers=surroundings,
             rng=self.world.rng,
@@ -244,7 +244,8 @@ async def test_two_isolated_groups_violate_the_assumptions_and_start_two_cluster
         ([3, 0], COMMAND_LEVEL, "found 2 of 3 servers: s0, s1"),
         ([3, 2, 0], COMMAND_LEVEL, "the servers disagree on -bootstrap-expect"),
         ([0, 0, 0], COMMAND_LEVEL, "no known server has a cluster or can start one (s0, s1, s2)"),
-        ([3, 0, 0], 6, "servers older than version 0.7 must also be started with -bootstrap-expect=3: s2"),
+        ([3, 0, 0], 8, "server s2 runs a rostra before 0.12"),
+        ([2, 2, 0], 8, "server s2 runs a rostra before 0.12"),
     ],
 )
 @in_virtual_time
@@ -264,7 +265,7 @@ async def test_servers_that_cannot_bootstrap_log_the_reason_and_promise_nothing(
 async def test_an_admitted_server_neither_counts_for_a_bootstrap_nor_blocks_it(expects: list[int], clusters: int) -> None:
     world = World(random.Random(0), expects)
     last = world.machines[-1]
-    last.servicer = RaftServicer(last.consensus, last.identity, Promises(last.consensus, None, 0, was_admitted=True))
+    last.servicer = RaftServicer(last.consensus, last.identity, Promises(last.consensus, None, 0, was_admitted=True), AsyncMock())
     await world.connect(world.machines)
     assert len(world.clusters) == clusters
 

@@ -18,7 +18,6 @@ OUTAGE = {"trouble": "no_server"}
         ("server", [{}], [True]),
         ("client", [{}, OUTAGE, OUTAGE, {}, {}], [False] * 5),
         ("client", [{"down": "catalog"}] * 3, [False] * 3),
-        ("client", [{"build": "0.5.0:"}] * 3, [False] * 3),
     ],
 )
 async def test_the_tags_of_the_servers_decide(node, tags, announced):

@@ -105,7 +105,7 @@ def test_a_change_is_a_sentence(row: dict[str, Any], text: str) -> None:
     ],
 )
 def test_a_change_says_by_whom(by: dict[str, Any], text: str) -> None:
-    assert format_change(change(1, by={"accessor": "", "description": "", "removed": False, **by})).endswith(text)
+    assert format_change(change(1, by={"accessor": "", "name": "", "description": "", "removed": False, **by})).endswith(text)
 
 
 def test_a_node_comes_before_what_is_registered_with_it(rostra: Rostra, agent: FakeAgent) -> None:

@@ -10,7 +10,6 @@ import pytest
 from rostra.agent.directory import DataDirectory
 from rostra.cli.commands import status as command
 from rostra.gateway.console.verdicts import forbidden, with_unchecked_token
-from rostra.views.access.callers import UNREACHABLE
 
 from .conftest import FakeAgent, Rostra
 
@@ -61,7 +60,6 @@ def test_a_verdict_of_any_subject_is_shown_with_its_advice(rostra: Rostra, agent
     [
         ((404, ""), "services", "unknown", "may be Consul"),
         ((403, "ACL not found"), "access", "unknown", "ACL not found"),
-        ((403, UNREACHABLE), "servers", "critical", "catalog"),
         (b"<html>", "services", "unknown", "-http-addr"),
         ([], "services", "unknown", "-http-addr"),
     ],
@@ -74,7 +72,7 @@ def test_an_agent_without_verdicts_is_not_well(
     (verdict,) = json.loads(outcome.out)["verdicts"]
     assert (outcome.code, verdict["subject"], verdict["state"]) == (2, subject, state)
     assert said in verdict["text"] + verdict["advice"]
-    assert "The other checks were skipped. Nothing else could be asked." in rostra("status").out
+    assert "The other checks were skipped." in rostra("status").out
 
 
 def test_a_missing_endpoint_is_not_blamed_on_an_old_version(rostra, agent):
@@ -98,30 +96,6 @@ def test_a_backup_that_is_due_is_waited_for(rostra, agent, monkeypatch, saved_af
     agent.responses[PATH] = due = status("warning")
     due["verdicts"][0]["text"] = "No backup with the current members and secrets is known yet on s0."
     assert (rostra("status").code, sum(pauses)) == (code, waited_s)
-
-
-@pytest.mark.parametrize(("is_terminal", "labels"), [(False, ["services", "roles"]), (True, ["roles"])])
-def test_a_script_finds_the_roles_under_either_label(rostra, agent, monkeypatch, is_terminal, labels):
-    monkeypatch.setenv("NO_COLOR", "1")
-    monkeypatch.setattr("sys.stdout.isatty", lambda: is_terminal)
-    verdicts = [
-        {"subject": "services", "state": "critical", "text": "dns is down.", "advice": "Start it."},
-        {"subject": "certificates", "state": "passing", "text": "None expires.", "advice": ""},
-    ]
-    agent.responses[PATH] = status("critical") | {"verdicts": verdicts}
-    rows = [line for label in labels for line in (f"{label:12}  critical  dns is down.", f"{'':24}To do: Start it.")]
-    assert rostra("status").out.splitlines()[3:] == [*rows, "certificates  passing   None expires."]
-
-
-@pytest.mark.parametrize("is_reachable", [True, False])
-def test_in_a_pipe_the_services_row_is_aligned_and_repeats_no_details(rostra, agent, is_reachable):
-    agent.responses[PATH] = status("passing") | {
-        "verdicts": [{"subject": "services", "state": "passing", "text": "All run.", "advice": ""}]
-    }
-    state, flags = ("passing", []) if is_reachable else ("critical", ["-http-addr=127.0.0.1:1"])
-    header, services, roles, *_ = rostra("status", *flags).out.splitlines()[2:]
-    assert services.split() == ["services", state, "See", "roles."]
-    assert header.index("State") == services.index(state) == roles.index(state)
 
 
 @pytest.mark.parametrize(
@@ -150,7 +124,7 @@ def row(subject, verdict):
     return {"subject": subject, "state": verdict.state, "text": verdict.text, "advice": verdict.advice}
 
 
-def test_a_missing_token_is_reported_first_and_each_piped_row_names_its_permission(rostra, agent, monkeypatch):
+def test_a_missing_token_is_reported_first(rostra, agent, monkeypatch):
     needs = {"servers": "operator:read", "access": "agent:read", "clock": "agent:read"}
     verdicts = [row(subject, forbidden(permission)) for subject, permission in needs.items()]
     agent.responses[PATH] = status("unknown") | {"verdicts": verdicts, "hidden": ["agent"]}
@@ -160,34 +134,35 @@ def test_a_missing_token_is_reported_first_and_each_piped_row_names_its_permissi
         rostra("status")
     lines = both.getvalue().splitlines()
     assert "No token was given." in lines[0]
-    assert lines[-6:] == [
-        "servers  unknown  The token lacks permission to read this.",
-        "                  To do: Use a token with operator:read.",
-        "access   unknown  The token lacks permission to read this.",
-        "                  To do: Use a token with agent:read.",
-        "clock    unknown  The token lacks permission to read this.",
-        "                  To do: Use a token with agent:read.",
-    ]
+    assert lines[-1].strip() == "To do: Use a token with operator:read, agent:read."
 
 
 @pytest.mark.parametrize(
     ("certificates", "advice"),
     [("node:read on all nodes", "operator:read, node:read on all nodes"), ("operator:read", "operator:read, node:read on the servers")],
 )
-def test_a_terminal_shows_each_missing_permission_once(rostra, agent, monkeypatch, certificates, advice):
+def test_each_missing_permission_is_shown_once(rostra, agent, monkeypatch, certificates, advice):
     needs = {"servers": "operator:read", "certificates": certificates, "backups": "node:read on the servers"}
     verdicts = [row(subject, forbidden(permission)) for subject, permission in needs.items()]
     agent.responses[PATH] = status("unknown") | {"verdicts": verdicts}
     monkeypatch.setenv("COLUMNS", "140")
-    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
     *_, first, second = rostra("status").out.splitlines()
     assert first.endswith("Also unknown: certificates, backups.")
     assert second.strip() == f"To do: Use a token with {advice}."
 
 
-@pytest.mark.parametrize(("state", "cause"), [("critical", "servers"), ("passing", "roles")])
-def test_rows_that_need_a_server_point_to_the_cause(rostra, agent, state, cause):
-    unchecked = [row(subject, with_unchecked_token(forbidden("agent:read"))) for subject in ("services", "clock")]
-    servers = {"subject": "servers", "state": state, "text": "Three servers.", "advice": ""}
-    agent.responses[PATH] = status("critical") | {"verdicts": [servers, *unchecked]}
-    assert rostra("status").out.splitlines()[-1].split() == ["clock", "unknown", "See", f"{cause}."]
+@pytest.mark.parametrize("is_reachable", [True, False])
+def test_a_pipe_gets_the_text_of_a_terminal(rostra, agent, monkeypatch, is_reachable):
+    verdicts = [
+        {"subject": "services", "state": "critical", "text": "dns is down.", "advice": "Start it."},
+        *(row(subject, with_unchecked_token(forbidden("agent:read"))) for subject in ("disk", "clock")),
+        *(row(subject, forbidden("agent:read")) for subject in ("access", "backups")),
+    ]
+    agent.responses[PATH] = status("critical") | {"verdicts": verdicts} if is_reachable else (404, "")
+    monkeypatch.setenv("NO_COLOR", "1")
+    monkeypatch.setenv("COLUMNS", str(command.WIDTH))
+    piped = rostra("status").out
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    assert rostra("status").out == piped
+    subjects = [line.split()[0] for line in piped.splitlines()[3:] if not line.startswith(" ")]
+    assert subjects == (["roles", "disk", "access"] if is_reachable else ["roles", "others"])

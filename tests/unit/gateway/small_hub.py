@@ -213,7 +213,7 @@ class SmallGossip:
     """A pool whose members are a list."""
 
     def __init__(self) -> None:
-        tags = {"role": "rostra", "dc": "dc1", "id": NODE_ID, "port": "8300", "build": "0.1.0", "vsn": "2"}
+        tags = {"role": "rostra", "dc": "dc1", "id": NODE_ID, "port": "8300", "build": "0.12.0", "vsn": "2"}
         self.pools = {
             "lan": [Member("n1", "127.0.0.1", 8301, tags, MemberStatus.ALIVE, 1)],
             "wan": [Member("n1.dc1", "127.0.0.1", 8302, tags, MemberStatus.ALIVE, 1)],

@@ -47,13 +47,6 @@ def test_a_new_client_takes_the_cluster_with_the_most_servers() -> None:
     assert not reported()
 
 
-def test_a_client_of_older_servers_is_not_won_by_a_newer_stranger() -> None:
-    client = member()
-    notify(client, server("old", None), server("stranger", "b"))
-    client.reconcile(join_succeeded=True)
-    assert (client.cluster, client.lacks_servers) == ("", False)
-
-
 @pytest.mark.parametrize("tag", ["a", "", None])
 def test_a_client_stays_while_a_server_may_be_its_own(tag: str | None) -> None:
     client = member(cluster="a")

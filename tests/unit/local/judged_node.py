@@ -8,7 +8,6 @@ from types import SimpleNamespace
 from rostra.catalog.authorization.command_permissions import check_command
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, Registration, Service
-from rostra.common.model.changes import CommandGroup
 from rostra.common.model.consistency import Contact
 from rostra.common.rpc.caller import TOKEN
 from rostra.errors import NoLeader, UnknownOutcome, UnknownToken
@@ -25,14 +24,13 @@ NODE = Node("n1", "127.0.0.1")
 
 
 class Servers:
-    """Reader and Writer. ``rules`` are those of each token. ``is_old``: a check of a service always needs the right on the service, as in
-    version 0.4. ``loses_responses``: a write is applied, but the agent does not learn it."""
+    """Reader and Writer. ``rules`` are those of each token. ``loses_responses``: a write is applied, but the agent does not learn
+    it."""
 
     def __init__(self, **rules):
         self.rules = {"": "", **rules}
         self.book = Book()
         self.book.ok(Registration(NODE, checks=(Check("n1", SERF_HEALTH, "Serf Health Status", HealthStatus.PASSING),)))
-        self.is_old = False
         self.is_reachable = True
         self.loses_responses = False
         self.seen = []
@@ -78,12 +76,7 @@ class Servers:
             self.seen.append(self.healthy())
 
     def _write(self, command):
-        writer = self._caller()
-        check_command(command, writer, self.store)
-        for part in command.commands if isinstance(command, CommandGroup) else (command,):
-            for check in part.checks if self.is_old and isinstance(part, Registration) else ():
-                if check.service_id:
-                    writer.require(Resource.SERVICE, Level.WRITE, check.service_name)
+        check_command(command, self._caller(), self.store)
         outcome = self.book.do(command).outcome
         if self.loses_responses:
             self.is_reachable = self.loses_responses = False

@@ -94,7 +94,6 @@ FAILURES = {
     "a new check": lambda state: state.register_check(ttl("new", "pay", CRITICAL), 0.0, "pay"),
     "a new check with another token": lambda state: state.register_check(ttl("new", "pay", CRITICAL), 0.0, "person"),
     "a changed check": lambda state: (state.register_check(replace(ttl("pay-alive", "pay"), notes="new"), 0.0), beat(CRITICAL)(state)),
-    "older servers": beat(CRITICAL),
 }
 
 
@@ -105,7 +104,6 @@ FAILURES = {
 @in_virtual_time
 async def test_an_instance_leaves_if_its_failure_is_refused_and_returns_with_it(rules, end, failure, caplog):
     servers = Servers(agent=rules, pay=PAY, web=WEB)
-    servers.is_old = failure == "older servers"
     async with running(servers, two_services) as agent:
         end(servers.rules, "pay")
         await agent.change(FAILURES[failure])
@@ -129,12 +127,12 @@ async def test_a_check_whose_own_token_has_ended_is_written_with_that_of_its_ser
 @in_virtual_time
 async def test_an_instance_stays_if_the_catalog_has_its_failure_already():
     servers = Servers(agent=NODE_IDENTITY, pay=PAY, web=WEB)
-    servers.is_old = True
     async with running(servers, two_services) as agent:
         await agent.change(beat(CRITICAL, "first"))
         del servers.rules["pay"]
-        await agent.change(beat(CRITICAL, "second"))
+        await agent.change(FAILURES["a changed check"])
         await asyncio.sleep(600)
+        assert agent.push.lag() is not None, "the change is refused"
         assert {service.id for service in servers.store.services_on("n1")} == BOTH
 
 

@@ -1,4 +1,4 @@
-"""An agent whose node is refused writes nothing, also at an older server that would take the rest; and all as soon as it may."""
+"""An agent whose node is refused writes nothing, also if the server would take the rest; and all as soon as it may."""
 
 import asyncio
 
@@ -18,7 +18,7 @@ ALIVE, UNDECIDED = Conflict("another node has that name"), Conflict("it may retu
 
 
 class TakenCluster(Cluster):
-    """Another machine has the name. As in 0.3, only the registration of the node itself is refused."""
+    """Another machine has the name. Only the registration of the node itself is refused."""
 
     def __init__(self, conflict: Conflict | None) -> None:
         super().__init__()

@@ -177,7 +177,7 @@ async def test_a_joining_node_stores_the_admission_ports(site):
 def test_the_role_local_is_not_missed_before_it_has_ever_run():
     for flags in ([KEY], []):
         own = own_process(loaded(*flags, "-node=s1", *BEGINS, "-roles=gossip").settings)
-        relay = Relay(own, None, None, None, Identity("s1", "id", "dc1", server=True))
+        relay = Relay(own, None, None, Identity("s1", "id", "dc1", server=True))
         assert "local" not in [each.name for each in relay.processes()]
 
 

@@ -15,7 +15,7 @@ UNPINNED = NodeFacts(SERVER)
 NAMESAKE = NodeFacts(SERVER, cluster="theirs")
 MOVED = replace(OWN, identity=replace(SERVER, address="10.0.0.9"))
 RENAMED = replace(OWN, identity=replace(SERVER, name="s9"))
-NEW_ID = replace(OWN, identity=replace(SERVER, id="id-9"), takes_log_id=True)
+NEW_ID = replace(OWN, identity=replace(SERVER, id="id-9"))
 WITH_LOG = replace(OWN, has_log=True)
 OTHER = replace(OWN, identity=replace(SERVER, name="s2", id="id-2"))
 
@@ -102,7 +102,6 @@ def test_a_rebuilt_server_is_followed_but_no_other_copy_of_the_deployment(setup,
         (replace(CONSENSUS, configured={"node_id": "id-9"}), WITH_LOG, NEW_ID, "id-9"),
         (CONSENSUS, OWN, NEW_ID, "id-9"),
         (CONSENSUS, None, NEW_ID, "id-9"),
-        (CONSENSUS, WITH_LOG, replace(NEW_ID, takes_log_id=False), "id-9"),
         (CONSENSUS, WITH_LOG, replace(NEW_ID, cluster="theirs"), "id-9"),
         (CONSENSUS, WITH_LOG, OTHER, "id-2"),
     ],
@@ -209,7 +208,6 @@ def test_gossip_is_queried_until_it_has_named_its_cluster(setup, known, named, a
     [
         (BY_IP, NEW_ID, 14, Decision.ASK_AGAIN),
         (BY_IP, NEW_ID, 15, Decision.RESTART),
-        (BY_IP, replace(NEW_ID, takes_log_id=False), 99, Decision.ASK_AGAIN),
         (BY_IP, OTHER, 99, Decision.ASK_AGAIN),
         (BY_IP, replace(NEW_ID, cluster="theirs"), 99, Decision.ASK_AGAIN),
         (DEV, NEW_ID, 99, Decision.ASK_AGAIN),

@@ -19,7 +19,7 @@ from rostra.common.rpc.health import HealthCheckResponse
 from rostra.common.telemetry import troubles
 from rostra.config import load
 from rostra.config.addresses.machine import InterfaceAddress, Machine
-from rostra.errors import Conflict, RostraError, Unavailable
+from rostra.errors import Conflict, RostraError, TooOld, Unavailable
 from rostra.v1.gossip_pb2 import GetStatusResponse, ListMembersResponse
 from rostra.v1.processes_pb2 import GetListResponse, ReportResponse
 from rostra.version import VERSION
@@ -130,9 +130,7 @@ async def test_a_process_stores_what_its_next_start_needs(tmp_path, role, server
     process = Process(tmp_path, role)
     await process.start(SimpleNamespace(set_by_api={"dns": "secret"}), SimpleNamespace(live_servers=lambda: SERVERS))
     stored = stored_facts(process.file)
-    assert stored == NodeFacts(
-        NODE, token_slots=("dns",), servers=servers, cluster="ours", seen_at_s=stored.seen_at_s, writer_id="this", takes_log_id=True
-    )
+    assert stored == NodeFacts(NODE, token_slots=("dns",), servers=servers, cluster="ours", seen_at_s=stored.seen_at_s, writer_id="this")
     assert process.own.pinned_cluster() == "ours"
 
 
@@ -313,3 +311,23 @@ async def test_a_log_on_etcd_dictates_no_node_id(tmp_path):
     process = Process(tmp_path, "consensus", "-consensus-engine=etcd", "-etcd-endpoint=etcd:2379")
     await process.start(engine=SimpleNamespace(view=SimpleNamespace(cluster_id="ours")))
     assert not hasattr(process.own, "log_node_id")
+
+
+@in_virtual_time
+async def test_a_process_starts_beside_a_gossip_of_0_12_but_not_beside_an_older_one(tmp_path):
+    process = Process(tmp_path, "dns", stored=NodeFacts(NODE))
+    process.peer.status.build = "0.11.0"
+    with pytest.raises(TooOld, match=f"the gossip process runs rostra 0.11.0, and rostra {VERSION} works only"):
+        await process.find()
+    process.peer.status.build = "0.12.0"
+    assert (await process.find()).identity == NODE
+
+
+@in_virtual_time
+async def test_a_running_process_stops_if_gossip_returns_with_an_old_version(tmp_path):
+    process = Process(tmp_path, "dns")
+    running = await process.start()
+    process.peer.status.build = "0.11.0"
+    process.own.link_failures += 1
+    with pytest.raises(TooOld):
+        await ends(running)

@@ -53,8 +53,7 @@ class World:
         self._stack.callback(asyncio.create_task(part.run()).cancel)
 
     async def gossip(self, tags: Any = None) -> Relay:
-        nothing: Any = None
-        relay = Relay(own("gossip"), tags or Tags(), None, nothing, Identity("n1", "id", "dc1"))
+        relay = Relay(own("gossip"), tags or Tags(), None, Identity("n1", "id", "dc1"))
         self.handlers.add(processes_pb2_grpc.add_ProcessServiceServicer_to_server, relay)
         await self.run(relay)
         return relay

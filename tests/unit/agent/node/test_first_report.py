@@ -42,7 +42,7 @@ async def gossip(directory, address="10.0.0.1:8511", **options):
     async with AsyncExitStack() as stack:
         world, tags, process = World(stack), Tags(), own("gossip")
         process._address = address
-        relay = Relay(process, tags, directory, None, Identity("n1", "id", "dc1"), **options)
+        relay = Relay(process, tags, directory, Identity("n1", "id", "dc1"), **options)
         tags.tags = relay.first_tags["lan"]
         world.handlers.add(add_ProcessServiceServicer_to_server, relay)
         await world.run(relay)

@@ -84,7 +84,7 @@ async def split_server():
         return own_process(settings(role, *flags))
 
     gossip, handlers = SecureServer(), Handlers()
-    relay = Relay(own("gossip"), gossip, None, None, NODE, admits=True)
+    relay = Relay(own("gossip"), gossip, None, NODE, admits=True)
     handlers.add(add_ProcessServiceServicer_to_server, relay)
     relaying = asyncio.create_task(relay.run())
     links = {role: Link(own(role, f"-advertise={host}"), InProcessChannel(handlers)) for role, host in LONGEST.items()}

@@ -13,6 +13,7 @@ from rostra.common.telemetry import troubles
 from rostra.errors import Conflict, RostraError
 from rostra.v1 import processes_pb2_grpc
 from rostra.v1.processes_pb2 import NodeProcess, ProcessTrouble, ReportRequest
+from rostra.version import VERSION
 from tests.support.virtual_time import in_virtual_time
 from tests.support.waiting import until
 
@@ -47,17 +48,6 @@ async def test_a_process_that_has_stopped_beside_another_is_not_missed() -> None
         await first.stop()
         assert [each.name for each in relay.processes()] == ["gossip", "local", "gateway-2"]
         await local.reload_others([], [])
-
-
-@in_virtual_time
-async def test_an_older_gossip_is_not_called_down_and_commands_fail_until_it_is_replaced() -> None:
-    async with running() as world:
-        local = await world.node(own("local"))
-        assert [(each.name, each.state.value) for each in local.processes()] == [("gossip", "unknown"), ("local", "running")]
-        with pytest.raises(RostraError, match="gossip does not support this request"):
-            await local.reload_others([], [])
-        await world.gossip()
-        await until(lambda: local.processes()[0].state.is_up)
 
 
 @pytest.mark.parametrize(
@@ -152,3 +142,18 @@ async def test_hints_count_only_while_gossip_lists_their_processes() -> None:
         relay._drop_stream(process.id, "its connection was lost")
         await asyncio.sleep(5)
         assert (seen[0], seen[-1]) == (None, process.id)
+
+
+@in_virtual_time
+async def test_an_old_process_is_refused_with_both_versions_and_logged_once(monkeypatch, caplog) -> None:
+    async with running() as world:
+        relay, process = await world.gossip(), own("dns")
+        monkeypatch.setattr("rostra.agent.node.own.VERSION", "0.11.0")
+        for _ in range(3):
+            with pytest.raises(Conflict, match=f"the dns process on .* runs rostra 0.11.0, and rostra {VERSION} works only"):
+                await world.node(process)
+        assert caplog.messages.count("refusing a process") == 1
+        assert process.id not in [each.id for each in relay.processes()]
+        monkeypatch.setattr("rostra.agent.node.own.VERSION", "0.12.0")
+        await world.node(process)
+        assert process.id in [each.id for each in relay.processes()]

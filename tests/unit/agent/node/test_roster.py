@@ -87,14 +87,6 @@ def test_an_observer_does_not_stand_for_the_catalog() -> None:
     assert roster.lacking == ["catalog"]
 
 
-def test_an_older_process_counts_while_it_answers() -> None:
-    roster = Roster(GOSSIP, {"local": True})
-    roster.report_older("local", "unix:local.sock")
-    assert (listed(roster), roster.lacking) == ({"local": "running"}, [])
-    roster.report(process("a", "local"))
-    assert [each.version for each in roster.processes] == ["1", "1"]
-
-
 def test_the_list_has_a_limit() -> None:
     roster = Roster(GOSSIP, {})
     wait(roster, 1, *(process(str(number), "dns") for number in range(MAX_PROCESSES - 1)))

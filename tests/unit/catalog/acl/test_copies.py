@@ -226,18 +226,6 @@ async def test_two_datacenters_that_call_each_other_the_primary_one_do_not_forwa
         await AclServiceStub(secondary.channel).SetAclRecord(request)
 
 
-@pytest.mark.parametrize(("level", "names"), [(0, {"team_web", ""}), (3, {"team/web", "n1"})])
-async def test_an_older_datacenter_gets_only_names_that_it_can_store(source: World, level: int, names: set[str]) -> None:
-    await source.role.writes.write(SetAccess(Policy(P2, "team/web"), create=True))
-    await source.role.writes.write(SetAccess(Token(T1, name="n1")))
-    with acting_for("root"):
-        request = acl_replication_pb2.WatchAclRecordsRequest(tokens=True, level=level)
-        call = AclReplicationServiceStub(source.channel).WatchAclRecords(request)
-        records = (await changes_from_proto(await call.read())).records
-        call.cancel()
-    assert {record.name for record in records if access_key(record) in (P2, T1)} == names
-
-
 OIDC = dict.fromkeys(("OIDCDiscoveryURL", "OIDCClientID", "OIDCClientSecret", "AllowedRedirectURIs"), "x")
 
 

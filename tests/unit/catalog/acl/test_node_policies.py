@@ -3,11 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
-from rostra.catalog.acl import servicer
 from rostra.catalog.admission.admissions import ARRIVAL_GRACE_NS
 from rostra.common.model.access import MANAGEMENT_POLICY, AccessKind, Invitation, Link, Policy, SetAccess, Token
 from rostra.common.model.commands import encode_command
-from rostra.errors import BadRequest, NotFound, Unsupported
+from rostra.errors import BadRequest, NotFound
 
 from ..conftest import World
 from .admitting import admit, invitations, invite, later, token_of
@@ -77,10 +76,3 @@ async def test_widening_a_policy_of_nodes_warns(world: World, web: Policy, by_gr
 async def test_only_an_invitation_with_a_policy_needs_level_5() -> None:
     tokens = [Token("a", "b", invitation=Invitation(policies=links)) for links in ((), WEB)]
     assert [encode_command(SetAccess(token), b"").level for token in tokens] == [3, 5]
-
-
-async def test_a_server_that_ignores_the_policy_leaves_no_invitation(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(servicer, "links_from_proto", lambda links: ())
-    with pytest.raises(Unsupported, match="all servers"):
-        await invite(world, policies=WEB)
-    assert await invitations(world) == []

@@ -7,7 +7,6 @@ from grpc import aio
 
 from rostra.catalog.acl.copy_age import FIRST_PROOF_GRACE_S, PROOF_VALIDITY_S, CopyAge
 from rostra.catalog.acl.replica import AGE_CHECK_INTERVAL_S, TROUBLE
-from rostra.common.model.access import Replication
 from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.status import error_from_rpc
 from rostra.common.telemetry import troubles
@@ -88,19 +87,6 @@ async def test_the_trouble_and_the_last_success_outlast_a_leader_and_a_restart()
         await new.begin()
         await new.until(lambda: trouble_of(new), 1.0)
         assert "since this server started" in trouble_of(new).details
-
-
-@pytest.mark.ci
-@pytest.mark.parametrize(("age_s", "is_stale"), [(1, False), (60, True)])
-@in_virtual_time
-async def test_a_leader_of_version_0_4_sends_only_the_date(age_s, is_stale) -> None:
-    async with two_datacenters(east=1, west=2) as both:
-        both.west[0].hang()
-        replica = both.west[1].role.replica
-        await asyncio.sleep(PROOF_VALIDITY_S + 2 * AGE_CHECK_INTERVAL_S)
-        replica._adopt_leader_status(Replication(last_success_ns=replica._clock_ns() - age_s * 10**9))
-        replica._update_trouble()
-        assert bool(trouble_of(both.west[1])) is is_stale
 
 
 @pytest.mark.ci

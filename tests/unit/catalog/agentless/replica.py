@@ -8,6 +8,7 @@ from rostra.common.role_clients.calls import OneServer
 from rostra.errors import NoLeader
 from rostra.v1.agentless_pb2 import SendHeartbeatRequest
 from rostra.v1.common_pb2 import ConnectedReplica
+from rostra.version import VERSION
 
 RETRY_S = 0.25
 
@@ -44,7 +45,7 @@ class Replica:
     def __init__(self, channel, name="replica", *, is_gateway=True, token=""):
         self.link = Link(channel)
         self.client = AgentlessClient(self.link)
-        self.reports = Reports(ConnectedReplica(name=name, version="0.8.0", is_gateway=is_gateway), self.client, lambda: token)
+        self.reports = Reports(ConnectedReplica(name=name, version=VERSION, is_gateway=is_gateway), self.client, lambda: token)
         self.task = asyncio.create_task(self.reports.run())
 
     async def heartbeat(self, client="", sender="", **update):

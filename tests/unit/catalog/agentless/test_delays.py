@@ -18,7 +18,7 @@ from rostra.common.rpc.caller import acting_for
 from rostra.errors import BadRequest, Busy, NoLeader, NotFound, PermissionDenied
 from rostra.gateway.console.runners import agentless_verdict
 from rostra.gateway.console.verdicts import State
-from rostra.v1.agentless_pb2 import ReportReplicaRequest, ReportReplicaResponse, SendHeartbeatRequest
+from rostra.v1.agentless_pb2 import ReportReplicaRequest, ReportReplicaResponse
 from tests.support.virtual_time import in_virtual_time
 
 from ..guarded import settings, token
@@ -77,19 +77,6 @@ async def test_a_refused_write_is_not_repeated():
             await world.beat("a", "CRITICAL")
         await asyncio.sleep(2)
         assert world.statuses() == ["passing"]
-
-
-@pytest.mark.parametrize(("status", "expected"), [("CRITICAL", "critical"), ("WARNING", "passing")])
-@in_virtual_time
-async def test_a_late_call_from_a_replica_of_0_10_only_restarts_the_ttl(status, expected):
-    async with leading() as world:
-        await register(world, "a")
-        await asyncio.sleep(12)
-        update = {"check_id": "service:a", "status": f"HEALTH_STATUS_{status}"}
-        await world.replica.client.send_heartbeat(SendHeartbeatRequest(update_ttl=update, late_ms=11_000))
-        assert world.statuses() == ["passing"]
-        await asyncio.sleep(10)
-        assert world.statuses() == [expected]
 
 
 @in_virtual_time

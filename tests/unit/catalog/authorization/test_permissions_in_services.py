@@ -134,22 +134,6 @@ async def test_lists_in_one_call_are_bounded(world: World) -> None:
     assert len(short) * MAX_LISTED <= MAX_SCANNED_KEYS
 
 
-async def test_an_older_server_leaves_lists_to_a_call_of_their_own(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    app, call = await token(world, APP), world.keys._call
-    monkeypatch.setattr(world.keys, "_call", lambda method, request: call(method, keys_pb2.GetKeysRequest(keys=request.keys)))
-    with acting_for(app):
-        assert (await world.keys.find([KeyPrefix(b"app/")], Consistency.DEFAULT, [app])).keys == [None]
-
-
-async def test_an_older_server_answers_only_for_the_token_of_the_call(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    app, call = await token(world, APP), world.keys._call
-    monkeypatch.setattr(world.keys, "_call", lambda method, request: request.ClearField("tokens") or call(method, request))
-    for secret, answered in ((app, [True, False]), ("unknown", [False, False])):
-        with acting_for(secret):
-            found = await world.keys.find([b"app/x", b"app/x"], Consistency.DEFAULT, [secret, ""])
-        assert [each is not None for each in found.keys] == answered
-
-
 async def test_a_follower_leaves_a_renewal_to_the_leader_only_if_it_knows_the_permission(world: World) -> None:
     permits_now = world.role.sessions_servicer._writes.permits_now
     with acting_for(await token(world, 'session "n1" { policy = "write" }')):

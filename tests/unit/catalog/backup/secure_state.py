@@ -30,6 +30,7 @@ from rostra.common.model.admission import ClusterSecrets, node_accessor
 from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, Registration, RestorePart, RestoreTerms, Revived, Service
 from rostra.common.model.commands import encode_command
 from rostra.errors import Unsupported
+from rostra.version import COMMAND_LEVEL
 
 from ..helpers import Book, op
 
@@ -41,13 +42,12 @@ FORMATS = pytest.mark.parametrize("in_consuls_format", [False, True])
 class Cluster(Book):
     """IDs are the names of the records. ``level`` is what all servers understand."""
 
-    def __init__(self, cluster_id: str, cluster_secrets: ClusterSecrets | None = OURS, *, level: int = 5) -> None:
+    def __init__(self, cluster_id: str, cluster_secrets: ClusterSecrets | None = OURS, *, level: int = COMMAND_LEVEL) -> None:
         super().__init__()
         self.id, self.first, self.level = cluster_id, cluster_secrets, level
         if cluster_secrets is not None:
             self.ok(BeginAccess(Token(f"first-{cluster_id}", f"secret of first-{cluster_id}"), configured=True))
-            if level >= 4:
-                self.ok(SetSecrets(cluster_secrets))
+            self.ok(SetSecrets(cluster_secrets))
 
     @property
     def access(self) -> AccessTables:
@@ -64,9 +64,8 @@ class Cluster(Book):
         self.ok(SetAccess(Role(name, name, policies=tuple(map(Link, policies))), create=name not in self.access.roles))
 
     def admit(self, name: str, invitation: str = "", machine: str = "") -> None:
-        membership = Membership(epoch=9) if self.level >= 4 else None
         identities = (NodeIdentity(name, "dc1"),)
-        token = Token(node_accessor(name), f"secret of {machine or name}", name, node_identities=identities, membership=membership)
+        token = Token(node_accessor(name), f"secret of {machine or name}", name, node_identities=identities, membership=Membership(epoch=9))
         self.ok(AdmitNode(token, invitation))
         self.agent(name, machine=machine)
 
@@ -126,8 +125,8 @@ class Cluster(Book):
         return {policy.rules for link in links if (policy := self.access.policies.get(link.id))}
 
 
-def lived(cluster_id: str = "a", cluster_secrets: ClusterSecrets = OURS, level: int = 5) -> Cluster:
-    cluster = Cluster(cluster_id, cluster_secrets, level=level)
+def lived(cluster_id: str = "a", cluster_secrets: ClusterSecrets = OURS) -> Cluster:
+    cluster = Cluster(cluster_id, cluster_secrets)
     cluster.token("once", invitation=Invitation(max_uses=1))
     cluster.token("revoked", invitation=Invitation(for_servers=True))
     for name in ("app", "leaked"):

@@ -38,14 +38,3 @@ async def test_a_cluster_that_cannot_take_the_members_over_does_not_continue():
     for other in (Cluster("b", THEIRS), Cluster("b", None)):
         await other.restore(lived().backup())
         assert lineage(other) == ("b",)
-
-
-async def test_an_older_server_prevents_no_restore():
-    saved = Cluster("a", None)
-    saved.register("printer")
-    for older in (Cluster("b", None, level=4), Cluster("b", level=4)):
-        await older.restore(saved.backup())
-        assert (older.nodes(), lineage(older)) == ({"printer"}, ("b",))
-    heir = Cluster("b", level=4)
-    await heir.restore(lived().backup())
-    assert lineage(heir) == ("a", "b")

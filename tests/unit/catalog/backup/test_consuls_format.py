@@ -3,7 +3,6 @@
 import pytest
 from msgspec.structs import replace
 
-from rostra.catalog.backup.backup import without_batches
 from rostra.catalog.store.record_types import RECORDS
 from rostra.common.backup.consul_fields import NAMES, _fields
 from rostra.common.backup.frames import FRAME_KINDS
@@ -22,7 +21,7 @@ from rostra.v1 import command_pb2
 from ...common.backup.consul_files import NODE, consuls_file, key, session
 from ..helpers import ID_1, ID_2, Book, alive, load, op, save, service
 from .every_field import every_field, stored, types_in
-from .restoring import file_of, parts_of, restore
+from .restoring import file_of, parts_of, restore, without_batches
 
 SECOND = 10**9
 

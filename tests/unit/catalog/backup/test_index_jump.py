@@ -13,7 +13,7 @@ from rostra.common.model.commands import encode_command
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.first_index import MARGIN
 from rostra.common.model.log_position import Relation
-from rostra.errors import Unavailable, UnknownOutcome, Unsupported
+from rostra.errors import Unavailable, UnknownOutcome
 from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.hub import Hub
 
@@ -92,17 +92,16 @@ async def test_a_file_of_consul_keeps_its_indexes_in_a_new_cluster():
 
 
 @pytest.mark.parametrize(
-    ("index", "age_s", "error", "words"),
+    ("index", "age_s", "words"),
     [
-        (5000, 3 * 86_400, None, "above 2^31"),
-        (5000, -86_400, None, "Check the server's clock"),
-        (5000, 0, Unsupported("server old supports only level 6"), "server old"),
-        (2**53, 0, None, "exceed 2^53"),
+        (5000, 3 * 86_400, "above 2^31"),
+        (5000, -86_400, "Check the server's clock"),
+        (2**53, 0, "exceed 2^53"),
     ],
 )
-async def test_the_restore_succeeds_with_a_warning(index, age_s, error, words):
+async def test_the_restore_succeeds_with_a_warning(index, age_s, words):
     book = Book()
-    assert words in (await restored(book, file_at(index, age_s=age_s), error_of_jump=error)).warnings[-1]
+    assert words in (await restored(book, file_at(index, age_s=age_s))).warnings[-1]
     assert book.node("a") is not None
 
 

@@ -1,4 +1,4 @@
-"""Batches of keys give the same state as single frames, and never end the way back to version 0.4 by themselves."""
+"""Batches of keys give the same state as single frames, which old logs have."""
 
 from collections.abc import AsyncIterator
 from random import Random
@@ -7,17 +7,15 @@ import pytest
 from msgspec.structs import replace
 
 from rostra.catalog.backup import restore_upload
-from rostra.catalog.backup.backup import BATCH_BYTES, PART_BYTES, compress_frames, without_batches
+from rostra.catalog.backup.backup import BATCH_BYTES, PART_BYTES, compress_frames
 from rostra.common.backup.frames import encode_frame, to_batch
 from rostra.common.model.catalog import RestorePart
-from rostra.common.model.commands import encode_command
 from rostra.common.model.keys import KeyValue
-from rostra.errors import Unsupported
 from rostra.v1 import command_pb2
 
 from ...common.backup.consul_files import NODE, consuls_file, key, session
 from ..helpers import ID_1, Book, load, op, save
-from .restoring import file_of, parts_of, restore
+from .restoring import file_of, parts_of, restore, without_batches
 
 
 def with_keys(count: int) -> Book:
@@ -57,28 +55,20 @@ def test_a_present_key_keeps_its_create_index_and_shares_its_value(step: int) ->
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize(
-    ("own_cluster", "ancestors", "common_level", "level"),
-    [("cluster", (), 5, 2), ("cluster", ("earlier",), 5, 5), ("another", (), 5, 5), ("another", (), 4, 2)],
-    ids=["the way back stays", "it has ended before", "this restore ends it", "a server of 0.4"],
-)
-async def test_the_level_of_the_parts(own_cluster: str, ancestors: tuple[str, ...], common_level: int, level: int) -> None:
-    book, levels = Book(), []
-    book.state.ancestors = ancestors
+@pytest.mark.parametrize("own_cluster", ["cluster", "another"])
+async def test_a_restore_proposes_batches(own_cluster: str) -> None:
+    book, parts = Book(), []
 
     async def chunks() -> AsyncIterator[bytes]:
         yield file_of(with_keys(2500).state)
 
     async def propose(part: RestorePart) -> int:
-        encoded = encode_command(part, b"")
-        if encoded.level > common_level:
-            raise Unsupported("a server is older")
-        levels.append(encoded.level)
-        return book.ok(encoded.command).outcome.index
+        parts.append(part)
+        return book.ok(part).outcome.index
 
     async for _ in restore_upload.restore(chunks(), lambda: book.state, propose, own_cluster=own_cluster):
         pass
-    assert levels == [level] * 3
+    assert [part.has_key_batches for part in parts] == [True] * 3
     assert len(book.state.store.keys) == 2500
 
 

@@ -8,7 +8,6 @@ from rostra.catalog.backup.backup import Backup
 from rostra.catalog.backup.restore_upload import restore
 from rostra.common.model.catalog import RestorePart
 from rostra.common.model.first_index import FALLBACK_JUMP
-from rostra.errors import Unsupported
 
 from ..helpers import Book, load, op, save
 from .lock_tokens import log_at, next_token
@@ -18,13 +17,11 @@ def file_of(book, cluster):
     return b"".join(Backup(book.state, cluster, "dc1", in_consuls_format=False).file())
 
 
-async def restored(book, file, *, has_older_server=False, between_parts=lambda: None):
+async def restored(book, file, *, between_parts=lambda: None):
     async def chunks() -> AsyncIterator[bytes]:
         yield file
 
     async def propose(part: RestorePart) -> int:
-        if has_older_server and part.raises_lock_indexes:
-            raise Unsupported("level 6")
         index = book.ok(part).outcome.index
         if not part.last:
             between_parts()
@@ -44,13 +41,11 @@ async def test_they_stay_high_after_a_snapshot_and_a_restore_of_an_own_backup():
     assert next_token(book, b"newest") == index
 
 
-@pytest.mark.parametrize(
-    ("index", "cluster", "has_older_server"), [(0, "lost", False), (FALLBACK_JUMP, "own", False), (FALLBACK_JUMP, "lost", True)]
-)
-async def test_they_go_on_from_the_file_in_a_short_log_the_same_cluster_or_beside_an_older_server(index, cluster, has_older_server):
+@pytest.mark.parametrize(("index", "cluster"), [(0, "lost"), (FALLBACK_JUMP, "own")])
+async def test_they_go_on_from_the_file_in_a_short_log_or_the_same_cluster(index, cluster):
     saved, book = log_at(0), log_at(index)
     next_token(saved)
-    await restored(book, file_of(saved, cluster), has_older_server=has_older_server)
+    await restored(book, file_of(saved, cluster))
     assert next_token(book) == 2
 
 

@@ -63,8 +63,7 @@ def test_unknown_fields_do_not_reach_the_log() -> None:
 
 @pytest.mark.ci
 @pytest.mark.parametrize("spool_step", [1, 1 << 20])
-async def test_no_batches_are_made_if_they_cannot_be_proposed(monkeypatch: pytest.MonkeyPatch, spool_step: int) -> None:
-    monkeypatch.delattr(backup, "to_batch")
+async def test_every_key_passes_through_the_spool(monkeypatch: pytest.MonkeyPatch, spool_step: int) -> None:
     monkeypatch.setattr(restore_upload, "SPOOL_STEP_BYTES", spool_step)
     book = Book()
 

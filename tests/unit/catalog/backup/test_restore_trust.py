@@ -24,7 +24,7 @@ from rostra.common.model.access import (
     Token,
 )
 from rostra.common.model.catalog import SERF_HEALTH, HealthStatus
-from rostra.errors import PermissionDenied, Unsupported
+from rostra.errors import PermissionDenied
 
 from ..helpers import ID_1, load, op, save, session
 from .secure_state import FORMATS, OURS, TAKINGS, THEIRS, Cluster, lived
@@ -230,23 +230,10 @@ async def test_the_last_part_decides_also_after_a_snapshot_of_raft() -> None:
     assert states[0] == states[1]
 
 
-async def test_with_an_older_server_the_restore_is_as_before_and_says_what_it_revives() -> None:
-    cluster = lived(level=3)
-    file = cluster.backup()
-    cluster.remove("stolen")
-    cluster.admit("newer")
-    restored = await cluster.restore(file)
-    assert (cluster.members(), changes(restored)) == ({"honest", "stolen"}, {"stolen": "comes", "newer": "goes"})
-    assert "1 that this cluster did not have are now valid, including revoked ones, and 1 were removed" in restored.warnings[0]
-
-
 @FORMATS
-async def test_a_membership_needs_level_4_and_a_cluster_without_admission_takes_every_token(in_consuls_format: bool) -> None:
+async def test_a_cluster_without_admission_takes_every_token(in_consuls_format: bool) -> None:
     saved = lived()
     file = saved.backup(in_consuls_format=in_consuls_format)
-    for older in (Cluster("b", level=3), Cluster("b", None, level=3)):
-        with pytest.raises(Unsupported):
-            await older.restore(file)
     plain = Cluster("b", None)
     restored = await plain.restore(file)
     assert (plain.tokens(), restored.tokens) == (saved.tokens(), ())
@@ -274,27 +261,21 @@ async def test_an_invitation_keeps_its_present_policies_and_regains_no_deleted_o
 @pytest.mark.ci
 @pytest.mark.parametrize("in_consuls_format", [False, True])
 @pytest.mark.parametrize("fields", [{"invitation": Invitation(for_edges=True)}, {"membership": Membership(is_edge=True)}])
-async def test_the_marks_of_replicas_return_after_a_loss_and_need_level_6(fields, in_consuls_format):
-    lost, new = Cluster("a"), Cluster("b", level=5)
+async def test_the_marks_of_replicas_return_after_a_loss(fields, in_consuls_format):
+    lost, new = Cluster("a"), Cluster("b")
     lost.token("edge", **fields)
     file = lost.backup(in_consuls_format=in_consuls_format)
-    with pytest.raises(Unsupported):
-        await new.restore(file)
-    new.level = 6
     await new.restore(file)
     token = new.access.tokens.get("edge")
     assert token.is_edge or token.invitation.for_edges
 
 
 @pytest.mark.parametrize("in_consuls_format", [False, True])
-async def test_an_invitation_with_a_policy_returns_after_a_loss_and_needs_level_5(in_consuls_format: bool) -> None:
-    lost, new = Cluster("a"), Cluster("b", level=4)
+async def test_an_invitation_with_a_policy_returns_after_a_loss(in_consuls_format: bool) -> None:
+    lost, new = Cluster("a"), Cluster("b")
     lost.policy("web")
     lost.token("invitation", invitation=Invitation(policies=(Link("web"),)))
     file = lost.backup(in_consuls_format=in_consuls_format)
-    with pytest.raises(Unsupported):
-        await new.restore(file)
-    new.level = 5
     await new.restore(file)
     assert new.access.tokens.get("invitation").offered_policies == (Link("web"),)
 

@@ -4,7 +4,7 @@ import pytest
 
 from rostra.common.model.access import AccessKind, AuthMethod, BindingRule, SetAccess
 from rostra.common.model.catalog import Revived
-from rostra.errors import BadRequest, Unsupported
+from rostra.errors import BadRequest
 
 from ..helpers import load, save
 from .secure_state import FORMATS, TAKINGS, Cluster
@@ -12,8 +12,8 @@ from .secure_state import FORMATS, TAKINGS, Cluster
 WRITE, READ = 'operator = "write"', 'operator = "read"'
 
 
-def with_permissions(**more):
-    cluster = Cluster("a", **more)
+def with_permissions():
+    cluster = Cluster("a")
     cluster.policy("p", name="config")
     cluster.policy("other", name="ops")
     cluster.role("r", "p")
@@ -89,19 +89,17 @@ async def test_a_binding_rule_needs_its_auth_method():
 
 @pytest.mark.ci
 @pytest.mark.parametrize(
-    ("names", "level", "error", "text"),
+    ("names", "text"),
     [
-        (Revived(policies=("config", "confg")), 5, BadRequest, 'revive-policy: the file does not contain "confg"'),
-        (Revived(roles=("config",)), 5, BadRequest, 'revive-role: the file does not contain "config"'),
-        (Revived(auth_methods=("",)), 5, BadRequest, "revive-auth-method: the file does not contain"),
-        (Revived(policies=("global-management",)), 5, BadRequest, "built in"),
-        (Revived(policies=("config",)), 4, Unsupported, "level 5"),
-        (Revived(policies=("config",)), 3, Unsupported, "level 5"),
+        (Revived(policies=("config", "confg")), 'revive-policy: the file does not contain "confg"'),
+        (Revived(roles=("config",)), 'revive-role: the file does not contain "config"'),
+        (Revived(auth_methods=("",)), "revive-auth-method: the file does not contain"),
+        (Revived(policies=("global-management",)), "built in"),
     ],
 )
-async def test_a_refusal_comes_before_anything_is_in_the_log(names, level, error, text):
-    cluster = with_permissions(level=level)
+async def test_a_refusal_comes_before_anything_is_in_the_log(names, text):
+    cluster = with_permissions()
     index = cluster.state.applied_index
-    with pytest.raises(error, match=text):
+    with pytest.raises(BadRequest, match=text):
         await cluster.restore(cluster.backup(), names=names)
     assert cluster.state.applied_index == index

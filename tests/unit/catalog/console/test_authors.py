@@ -6,11 +6,9 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from rostra.catalog.core.state import CatalogState
-from rostra.catalog.driver.author_gate import AuthorGate
 from rostra.common.model.access import AccessKind, RemoveAccess, SetAccess
-from rostra.common.model.authors import LEADER, UNKNOWN, author_from_proto, client_author
-from rostra.common.model.catalog import SERF_HEALTH, Check, Node, Registration
+from rostra.common.model.authors import UNKNOWN, author_from_proto, client_author
+from rostra.common.model.catalog import Node, Registration
 from rostra.common.model.commands import encode_command, with_author
 from rostra.common.model.keys import Transaction
 from rostra.common.rpc.caller import IS_SYNC, acting_for
@@ -28,7 +26,7 @@ WRITE = op("set", b"new", b"value")
 async def world(tmp_path: Path) -> AsyncIterator[World]:
     world = await start(settings(tmp_path))
     world.gossip.change(member("joined"))
-    await world.until(lambda: world.role.driver.state.changes.has_authors)
+    await world.until(lambda: world.role.driver.state.store.nodes.get("joined"))
     yield world
     await stop(world.task)
 
@@ -88,13 +86,3 @@ def test_every_server_reads_the_author_from_the_log() -> None:
     encoded = with_author(encode_command(WRITE, b"id"), client_author(TOKEN))
     message = command_pb2.Command.FromString(encoded.data)
     assert (encoded.level, message.request_id, author_from_proto(message.author)) == (3, b"id", client_author(TOKEN))
-
-
-def test_only_the_leader_of_a_new_cluster_raises_the_level_for_authors() -> None:
-    state = CatalogState()
-    gate = AuthorGate(None, lambda: state)
-    assert (gate.admits(LEADER), gate.admits(client_author(TOKEN))) == (True, False)
-    state.apply(1, 1, 1, Registration(Node("s1", "10.0.0.1"), checks=(Check("s1", SERF_HEALTH, "serf"),)))
-    assert not gate.admits(LEADER)
-    state.apply(2, 1, 2, WRITE, author=LEADER)
-    assert gate.admits(client_author(TOKEN))

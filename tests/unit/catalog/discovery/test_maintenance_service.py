@@ -14,7 +14,7 @@ from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.virtual_nodes import virtual_node
 from rostra.common.role_clients.maintenance import MaintenanceClient
 from rostra.common.rpc.caller import acting_for
-from rostra.errors import BadRequest, Conflict, NotFound, NotLeader, PermissionDenied, UnknownOutcome, Unsupported
+from rostra.errors import BadRequest, Conflict, NotFound, NotLeader, PermissionDenied, UnknownOutcome
 
 from ..conftest import World, stop
 from ..guarded import MANAGEMENT, TOKEN, settings, start, token
@@ -30,7 +30,7 @@ async def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
         monkeypatch.setattr(maintenance_orders, limit, 600.0)
     world = await start(settings(tmp_path))
     await join(world, member("n1"))
-    await world.until(lambda: world.role.driver.state.changes.has_authors)
+    await world.until(lambda: world.role.driver.state.store.checks.get(("n1", "serfhealth")))
     yield world
     await stop(world.task)
 
@@ -101,9 +101,8 @@ async def test_a_refused_order_is_not_announced(world: World, rules: str, node: 
     ("agent", "error", "text"),
     [
         (member("n1", MemberStatus.FAILED), Conflict, "its agent is failed"),
-        (member("n1", build="0.2.0"), Conflict, "its agent runs version 0.2.0"),
+        (member("n1", build="0.11.0"), Conflict, "its agent runs rostra 0.11.0, and rostra .* works only with 0.12"),
         (member("n1", role="node"), Conflict, "no running rostra agent"),
-        (member("s2", server=True, build="0.2.0", id="22222222-0000-4000-8000-000000000002"), Unsupported, '"s2" runs version 0.2.0'),
     ],
 )
 async def test_the_answer_says_why_no_order_can_arrive(world: World, agent: Member, error: type[Exception], text: str) -> None:

@@ -57,8 +57,8 @@ def break_source(both, fault):
 
 
 @pytest.fixture
-def older_primary(monkeypatch):
-    """As in version 0.4, the stream of tokens waits for the leader only at its start."""
+def unconfirmed_stream(monkeypatch):
+    """The stream of tokens waits for the leader only at its start, so that only the route's own barriers detect a stale source."""
     wait = FreshReads.wait
 
     async def only_at_first(self, consistency, timeout_s=None):
@@ -95,7 +95,7 @@ async def hub_for_east(server):
 @pytest.mark.parametrize("after_s", [0.1, 1.5, 7.9])
 @pytest.mark.parametrize("fault", FAULTS)
 @in_virtual_time
-async def test_a_deleted_token_stops_working_although_the_source_of_the_copies_misses_it(fault, after_s, older_primary) -> None:
+async def test_a_deleted_token_stops_working_although_the_source_of_the_copies_misses_it(fault, after_s, unconfirmed_stream) -> None:
     async with two_datacenters() as both:
         await asyncio.sleep(after_s)
         assert both.west[0].knows(OTHER)
@@ -104,7 +104,7 @@ async def test_a_deleted_token_stops_working_although_the_source_of_the_copies_m
 
 
 @in_virtual_time
-async def test_during_an_election_nothing_moves_to_the_old_leader_whose_log_hangs(older_primary) -> None:
+async def test_during_an_election_nothing_moves_to_the_old_leader_whose_log_hangs(unconfirmed_stream) -> None:
     async with two_datacenters() as both:
         used = both.source
         old_leader, other = (each for each in both.east if each is not used)
@@ -120,7 +120,7 @@ async def test_during_an_election_nothing_moves_to_the_old_leader_whose_log_hang
 
 
 @in_virtual_time
-async def test_heartbeats_of_an_older_primary_datacenter_without_a_leader_prove_nothing(older_primary) -> None:
+async def test_heartbeats_of_a_primary_datacenter_without_a_leader_prove_nothing(unconfirmed_stream) -> None:
     async with two_datacenters() as both:
         replica = both.west[0].role.replica
         for server in both.east:

@@ -4,9 +4,11 @@ import asyncio
 import random
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from grpc import aio
+from msgspec.structs import replace
 
 from rostra.catalog.federation.datacenters import DatacenterRouter, by_distance, in_any_datacenter, stream_in_any_datacenter
 from rostra.common.model.coordinates import Coordinate
@@ -17,12 +19,13 @@ from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.common.rpc.status import error_from_rpc
 from rostra.errors import BadRequest, NoPath
 from rostra.v1 import catalog_pb2, catalog_pb2_grpc, common_pb2, snapshot_pb2, snapshot_pb2_grpc
+from rostra.version import VERSION
 
 from ..conftest import stop
 
 
-def server(name: str, status: MemberStatus = MemberStatus.ALIVE, role: str = "rostra") -> Member:
-    return Member(name, "10.0.0.1", 8302, {"role": role, "dc": name.rpartition(".")[2], "port": "8300"}, status, 1)
+def server(name: str, status: MemberStatus = MemberStatus.ALIVE, role: str = "rostra", **tags: str) -> Member:
+    return Member(name, "10.0.0.1", 8302, {"role": role, "dc": name.rpartition(".")[2], "port": "8300", **tags}, status, 1)
 
 
 def at(seconds: float) -> Coordinate:
@@ -56,6 +59,28 @@ def test_each_comes_with_the_server_ports_of_those_that_are_alive() -> None:
         ("dc1", ["10.0.0.1:8300"]),
         ("far", ["10.0.0.1:8300"]),
     ]
+
+
+def test_an_old_server_is_not_used_while_its_datacenter_has_another() -> None:
+    members = [server("b.far", build="0.11.0"), replace(server("c.far", build="0.12.0"), address="10.0.0.2")]
+    assert by_distance("dc1", "a.dc1", members, {})[1].servers == ["10.0.0.2:8300"]
+
+
+@pytest.mark.parametrize(
+    ("status", "text"),
+    [
+        (MemberStatus.ALIVE, f"No path to datacenter: server b.dc2 runs rostra 0.11.0, and rostra {VERSION} works only with 0.12 or later"),
+        (MemberStatus.FAILED, "No path to datacenter"),
+    ],
+)
+async def test_there_is_no_path_to_an_old_datacenter(status: MemberStatus, text: str) -> None:
+    """Failover, retries and the HTTP API then treat it like any datacenter that cannot be reached."""
+    wan, connect = Wan(), Mock()
+    wan.list_members = AsyncMock(return_value=([server("a.dc1"), server("b.dc2", status, build="0.11.0")], True))
+    router = DatacenterRouter(Identity("a", "", "dc1"), wan, connect, random.Random(1))
+    with pytest.raises(NoPath) as refusal:
+        await anext(router.forward_stream(Mock(), "dc2", snapshot_pb2.SaveSnapshotRequest()))
+    assert (str(refusal.value), connect.called) == (text, False)
 
 
 class Wan:

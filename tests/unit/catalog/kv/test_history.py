@@ -8,7 +8,6 @@ import pytest
 from msgspec.structs import replace
 from prometheus_client import REGISTRY, CollectorRegistry
 
-from rostra.catalog.backup.backup import without_batches
 from rostra.catalog.kv.versions import fill_page
 from rostra.catalog.metrics import KEY_VERSIONS
 from rostra.catalog.store import key_history
@@ -28,7 +27,7 @@ from tests.support.virtual_time import in_virtual_time
 from tests.support.work import counted_lines
 
 from .. import guarded
-from ..backup.restoring import file_of, parts_of, restore
+from ..backup.restoring import file_of, parts_of, restore, without_batches
 from ..conftest import stop
 from ..helpers import ID_1, ID_2, Book, alive, load, op, save, session
 

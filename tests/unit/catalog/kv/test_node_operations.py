@@ -7,9 +7,7 @@ import pytest
 from rostra.common.model.catalog import Node
 from rostra.common.model.keys import CatalogVerb, NodeOperation, Transaction
 from rostra.common.rpc.caller import acting_for
-from rostra.common.rpc.status import detail_from_error
-from rostra.errors import Conflict, PermissionDenied, Unsupported
-from rostra.v1.consensus_pb2 import ProposalResult
+from rostra.errors import Conflict, PermissionDenied
 
 from ..conftest import stop
 from ..guarded import on_stream, settings, start, token
@@ -88,23 +86,6 @@ async def test_a_live_member_keeps_its_id(world, verb):
         await transact(world, operation(verb, "copy", ID_1, index_of(world, "a")))
     await transact(world, operation(verb, "a", ID_1, index_of(world, "a")))
     assert nodes(world) == BEFORE
-
-
-async def test_updates_and_deletions_do_not_prevent_a_downgrade(world):
-    for verb in ("set", "cas", "delete-cas"):
-        await transact(world, operation(verb, "a", ID_1, index_of(world, "a")))
-    assert max(proposal.level for proposal in world.consensus.proposals) <= 7
-
-
-async def test_with_an_older_server_a_node_is_created_but_not_overwritten(world, monkeypatch):
-    decide, refusal = world.consensus._decide, detail_from_error(Unsupported("level 7"))
-    monkeypatch.setattr(
-        world.consensus, "_decide", lambda each: decide(each) if each.level <= 7 else ProposalResult(sequence=each.sequence, error=refusal)
-    )
-    with pytest.raises(Unsupported):
-        await transact(world, operation("cas", "a", ID_3))
-    await transact(world, operation("cas", "new", ID_3))
-    assert nodes(world) == {**BEFORE, "new": ID_3}
 
 
 def test_an_older_log_is_applied_as_before():

@@ -83,10 +83,3 @@ async def test_a_transaction_is_streamed_only_if_it_reads(world: World) -> None:
     assert [part.results async for part in world.keys.read(nothing)] == [()]
     with pytest.raises(BadRequest, match="must use Transact"):
         await anext(world.keys.read(Transaction((op("get-tree", b"t/"), op("delete", b"t/1")))))
-
-
-async def test_a_server_without_the_stream_is_asked_for_one_answer(in_process_world: World) -> None:
-    await in_process_world.keys.write(op("set", b"t/1", b"v"))
-    del in_process_world.channel._handlers.methods["/rostra.v1.KeyValueService/StreamTransaction"]
-    parts = in_process_world.keys.read(Transaction((op("get-tree", b"t/"),)))
-    assert [record.value async for part in parts for record in part.results] == [b"v"]

@@ -71,7 +71,7 @@ def test_first_what_clients_get_and_then_what_is_left_out(rostra: Rostra, agent:
         (reason("critical", "_node_maintenance"), [check("_node_maintenance", of_node=True)], "no its node is in maintenance"),
         (reason("critical", "gone"), [], "no critical"),
         (reason("no_address", "a{b}"), [], 'no the address "a{b}" is neither an IP address nor a host name'),
-        (reason("name"), [], "no no DNS question can name the service"),
+        (reason("name"), [], "no the service name is not a valid DNS name"),
         (reason("hidden"), [], "no the agent's token for DNS may not read it, or the agent has yet to hear of it"),
         (None, [], "unknown the agent's DNS did not tell"),
         (reason("address_type", "A", answered=True), [], "partly it has no A record, and others have one"),
@@ -82,12 +82,6 @@ def test_first_what_clients_get_and_then_what_is_left_out(rostra: Rostra, agent:
 def test_each_reason_is_in_words(rostra: Rostra, agent: FakeAgent, dns: Any, checks: list[dict[str, Any]], text: str) -> None:
     show(agent, row("a", dns, *checks, since_ms=0), row("b", IN_DNS))
     assert rostra("explain", "web").out.splitlines()[-1].split(maxsplit=3)[3].split(maxsplit=1) == text.split(maxsplit=1)
-
-
-def test_a_terminal_shows_an_invalid_dns_name_in_standard_terms(rostra, agent, monkeypatch):
-    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
-    show(agent, row("a", reason("name")))
-    assert "the service name is not a valid DNS name" in rostra("explain", "web").out
 
 
 def test_an_instance_that_dns_does_not_explain_is_counted_as_unknown(rostra: Rostra, agent: FakeAgent) -> None:

@@ -178,7 +178,7 @@ def test_a_file_must_be_named(rostra: Rostra, command: str) -> None:
     assert (outcome.code, outcome.err) == (1, "Missing FILE argument\n")
 
 
-def test_restore_passes_the_names_on_and_fails_if_an_older_agent_ignores_them(agent: FakeAgent, rostra: Rostra, file: Path) -> None:
+def test_restore_passes_the_names_on_and_fails_if_the_agent_ignores_them(agent: FakeAgent, rostra: Rostra, file: Path) -> None:
     command = ("snapshot", "restore", "-revive-policy=a", "-revive-policy=b", "-revive-binding-rule=c", str(file))
     agent.responses["PUT /v1/snapshot"] = b'{"Restored": {"Index": 3, "Revived": ["policy a"]}}\n'
     assert rostra(*command).out == "Revived policy a\nRestored snapshot\n"

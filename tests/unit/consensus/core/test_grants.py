@@ -198,7 +198,7 @@ def test_a_grant_is_wanted_while_there_are_many_reads() -> None:
 # -- other versions ----------------------------------------------------------------------------------------------------
 
 
-def test_grants_survive_the_wire_and_older_servers_know_none() -> None:
+def test_grants_survive_the_wire() -> None:
     head = CLUSTER, PeerId("n1", "a"), PeerId("n2", "b"), 3
     append = AppendRequest(*head, round=4, previous_index=5, previous_term=2, commit_index=5, entries=[])
     response = AppendResponse(*head, round=4, success=True, match_index=5)

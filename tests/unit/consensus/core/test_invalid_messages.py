@@ -4,6 +4,7 @@ import random
 from collections.abc import AsyncIterator
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -106,7 +107,7 @@ async def test_a_proposal_from_outside_that_is_no_command_is_refused_and_the_nex
 async def test_a_leader_that_sends_what_is_no_command_is_refused() -> None:
     async with leading(lambda: (MemoryStore(), MemorySnapshots())) as consensus:
         core = consensus.core
-        servicer = RaftServicer(consensus, IDENTITY, Promises(consensus, None, 1), check_proposal)
+        servicer = RaftServicer(consensus, IDENTITY, Promises(consensus, None, 1), AsyncMock(), check_proposal)
         message = append(
             (core.log.last_index + 1, 50, EntryKind.COMMAND, b"\xff"), term=50, previous=(core.log.last_index, core.log.last_term)
         )

@@ -21,6 +21,7 @@ from rostra.consensus.service.limits import Limits
 from rostra.consensus.service.proposals import Outcome
 from rostra.errors import NotLeader, RostraError, Unavailable, UnknownOutcome
 from rostra.v1 import consensus_pb2
+from rostra.version import COMMAND_LEVEL
 
 from .link import Faults, Link
 from .store import Store
@@ -167,7 +168,7 @@ class OneServer:
     def __init__(self, cluster: Cluster, name: str, number: int, **options: Any) -> None:
         self.name = name
         self.link = Link(cluster.store, cluster.rng, cluster.faults)
-        own = Server(name, f"{name}-{number}", name, f"{name}:8300", options.pop("level", 2))
+        own = Server(name, f"{name}-{number}", name, f"{name}:8300", options.pop("level", COMMAND_LEVEL))
         self.state = State(KEYS, PeerId(name, own.process), own.level)
         self.machine = Machine()
         self.ended = asyncio.Event()

@@ -7,13 +7,15 @@ import pytest
 
 from rostra.common.model.consensus import Committed
 from rostra.consensus.core.model import ReadMode
-from rostra.consensus.etcd import snapshots
+from rostra.consensus.etcd import lease, snapshots
+from rostra.consensus.etcd.levels import raise_level
 from rostra.consensus.etcd.membership import EtcdMembership
 from rostra.consensus.etcd.methods import delete, put, transaction
 from rostra.consensus.storage.storage import StorageFull
 from rostra.errors import BadRequest, Conflict, NoLeader, NotLeader, Refused, RostraError, Timeout, UnknownOutcome, Unsupported
 from rostra.etcd import wire_pb2
 from rostra.v1 import consensus_pb2
+from rostra.version import VERSION
 from tests.support.virtual_time import in_virtual_time
 from tests.support.waiting import until
 
@@ -477,30 +479,57 @@ async def test_a_transfer_fails_if_the_leader_is_elected_again() -> None:
 @in_virtual_time
 async def test_the_level_of_commands_rises_when_every_server_understands_it() -> None:
     async with Cluster() as cluster:
-        old, new = cluster.start("a", level=1), cluster.start("b", level=2)
+        old, new = cluster.start("a", level=9), cluster.start("b", level=10)
         await until(lambda: len(new.state.servers) == 2)
-        with pytest.raises(Unsupported, match="server a supports only level 1"):
-            await propose(new, "x", level=2)
+        with pytest.raises(Unsupported, match="server a supports only level 9"):
+            await propose(new, "x", level=10)
         await cluster.stop("a")
         await until(lambda: len(new.state.servers) == 1)
-        third = cluster.start("c", level=2)
+        third = cluster.start("c", level=10)
         await until(lambda: len(third.state.servers) == 2)
-        first, second = await asyncio.gather(propose(new, "x", level=2), propose(third, "y", level=2))
+        first, second = await asyncio.gather(propose(new, "x", level=10), propose(third, "y", level=10))
         assert isinstance(first[0], Committed)
         assert isinstance(second[0], Committed)
-        old = cluster.start("a", level=1)
+        old = cluster.start("a", level=9)
         await until(lambda: old.failure)
         assert isinstance(old.failure, Unsupported)
 
 
-@pytest.mark.parametrize("level", [1, 2])
+@in_virtual_time
+async def test_a_server_waits_beside_an_old_one_and_then_keeps_such_servers_out(monkeypatch, caplog) -> None:
+    monkeypatch.setattr(lease, "raise_level", raise_level_unless_old)
+    async with Cluster() as cluster:
+        old = cluster.start("old", level=8)
+        await propose(old, "x")
+        new = cluster.start("new")
+        await asyncio.sleep(60)
+        assert (list(old.state.servers), old.state.level, new.state.is_admitted, new.failure) == (["old"], 1, False, None)
+        (warning,) = (each for each in caplog.records if each.message == "waiting for an old server to stop")
+        assert warning.reason == f"server old runs a rostra before 0.12, and rostra {VERSION} works only with 0.12 or later"
+        await propose(old, "y")
+        await cluster.stop("old", kill=True)
+        await cluster.leader()
+        await propose(new, "z")
+        assert (commands_in(cluster), new.state.level) == (["x", "y", "z"], 9)
+        old = cluster.start("old", level=8)
+        await until(lambda: old.failure)
+        assert "uses command level 9" in str(old.failure)
+
+
+async def raise_level_unless_old(state, access, level, supported_level) -> None:
+    """An old server registers at any level."""
+    if supported_level >= level:
+        await raise_level(state, access, level, supported_level)
+
+
+@pytest.mark.parametrize("level", [9, 10])
 @in_virtual_time
 async def test_a_new_cluster_id_keeps_the_level_of_the_log(level: int) -> None:
     async with Cluster() as cluster:
         await propose(cluster.start("a", level=level), "x", level=level)
         await cluster.stop("a")
         cluster.store.txn(transaction((), [delete(KEYS.cluster)]))
-        await propose(cluster.start("b", level=3), "y")
+        await propose(cluster.start("b", level=11), "y")
         assert cluster.servers["b"].state.level == level
         await propose(cluster.start("a", level=level), "z")
         assert commands_in(cluster) == ["x", "y", "z"]
@@ -582,11 +611,11 @@ async def test_indexes_go_on_where_another_log_ended() -> None:
 @in_virtual_time
 async def test_raising_the_level_in_an_emptied_etcd_fails_instead_of_looping() -> None:
     async with Cluster() as cluster:
-        cluster.start("a", level=1)
+        cluster.start("a", level=9)
         await cluster.leader()
         await cluster.stop("a")
-        server = cluster.start("b", level=2)
+        server = cluster.start("b", level=10)
         await propose_all(server, 5)
         cluster.store.restore((1, {}, []))
         with pytest.raises(RostraError, match="lost its cluster ID"):
-            await asyncio.wait_for(propose(server, "x", level=2), 20)
+            await asyncio.wait_for(propose(server, "x", level=10), 20)

@@ -212,7 +212,6 @@ async def test_all_servers_begin_at_the_index_of_the_proposer(tmp_path: Path) ->
 
 
 def test_the_first_index_is_a_durable_part_of_the_promise(tmp_path: Path) -> None:
-    """An older server that continues the proposal would ask without it, and begin at 1."""
     assert Promises(empty(), tmp_path, 3).promise(FIRST, 3, 5000) == (None, "")
     again = Promises(empty(), tmp_path, 3)
     assert again.promise(FIRST, 3) == (FIRST, "this server has already accepted another bootstrap configuration")

@@ -5,6 +5,7 @@ import random
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -75,7 +76,7 @@ class Way:
 
     def __init__(self, receiver: Consensus, *breaks: int, servicer: type[Flaky] = Flaky) -> None:
         self.receiver = receiver
-        self.servicer = servicer(receiver, RECEIVER, Promises(receiver, None, 0))
+        self.servicer = servicer(receiver, RECEIVER, Promises(receiver, None, 0), AsyncMock())
         self.servicer.pieces, self.servicer.offsets = list(breaks), []
         handlers = Handlers()
         handlers.add(raft_pb2_grpc.add_RaftServiceServicer_to_server, self.servicer)

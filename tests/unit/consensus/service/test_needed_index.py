@@ -3,10 +3,6 @@
 import asyncio
 import math
 
-import pytest
-from msgspec.structs import replace
-
-from rostra.consensus.core.messages import AppendRequest
 from tests.support.virtual_time import in_virtual_time
 from tests.unit.consensus.etcd.servers import Cluster
 from tests.unit.consensus.raft.network import status_of
@@ -14,14 +10,10 @@ from tests.unit.consensus.raft.network import status_of
 from .servers import raft
 
 
-@pytest.mark.parametrize("is_older", [False, True], ids=["leader", "leader of version 0.11"])
 @in_virtual_time
-async def test_a_follower_whose_disk_hangs_reports_the_write_that_it_lacks(*, is_older: bool) -> None:
+async def test_a_follower_whose_disk_hangs_reports_the_write_that_it_lacks() -> None:
     async with raft() as (network, leader):
         follower = network.others(leader)[0]
-        if is_older:
-            deliver = follower.deliver
-            follower.deliver = lambda batch: deliver([replace(m, needed_index=0) if isinstance(m, AppendRequest) else m for m in batch])
         network.disks[follower].takes_s = math.inf
         (written,) = await leader.propose([b"a"])
         await asyncio.sleep(1)

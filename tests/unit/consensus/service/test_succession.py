@@ -13,7 +13,6 @@ from rostra.common.telemetry import troubles
 from rostra.consensus.core.model import PeerId
 from rostra.consensus.raft.driver import Consensus
 from rostra.consensus.service import stalls
-from rostra.consensus.service.engine import Engine
 from rostra.consensus.service.succession import Status, Succession
 from rostra.consensus.storage.snapshot_files import SnapshotFiles
 from rostra.consensus.storage.snapshots import FileSnapshots, MemorySnapshots
@@ -181,23 +180,6 @@ async def test_a_stalled_follower_reports_it_and_does_not_win_the_next_election(
         assert len(reported()) == 1
         await network.stop(leader)
         assert await leader_of(network, lambda leadership: leadership.term > term) is well
-
-
-@pytest.mark.ci
-@pytest.mark.parametrize("is_full", [False, True])
-@in_virtual_time
-async def test_a_server_of_an_older_version_takes_over_unless_its_disk_is_full(monkeypatch: pytest.MonkeyPatch, *, is_full: bool) -> None:
-    async def older(engine: Engine) -> Status:
-        status = await status_of(engine)
-        status.ClearField("progress")
-        status.stats.update({"disk_full": "true"} if is_full else {})
-        return status
-
-    monkeypatch.setattr("tests.unit.consensus.raft.network.status_of", older)
-    async with raft() as (network, leader):
-        network.catalogs[leader].runs = False
-        await asyncio.sleep(WITHIN_S)
-        assert leader.leadership.is_leader is is_full
 
 
 @pytest.mark.ci

@@ -104,8 +104,7 @@ async def test_now_has_the_certificates_of_all_nodes_that_end_soon(world):
         with_tags("a", cert_gateway=f"{soon + 1}:https", cert_gossip=f"{soon}:grpc"),
         with_tags("b", cert_gossip="1000:https"),
         with_tags("gone", MemberStatus.LEFT, cert_gossip="1:https"),
-        with_tags("new", build="0.20.0"),
-        with_tags("old", build="0.2.0"),
+        with_tags("none"),
     ]
     assert (await world.get("/v1/console/now")).json["certificates"] == {
         "rows": [
@@ -113,7 +112,6 @@ async def test_now_has_the_certificates_of_all_nodes_that_end_soon(world):
             {"node": "a", "use": "grpc", "ends_ms": soon * 1000, "state": "warning"},
         ],
         "count": 2,
-        "unreported": 1,
     }
     world.autopilot.get_autopilot = no_leader
     assert (await world.get("/v1/console/now?dc=dc2")).json["certificates"] is None

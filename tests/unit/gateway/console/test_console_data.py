@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from rostra.errors import Unavailable, Unsupported
+from rostra.errors import Unavailable
 from rostra.v1 import common_pb2, dns_pb2
 from rostra.v1 import console_pb2 as console
 
@@ -121,13 +121,6 @@ async def test_the_other_requests_are_passed_on(world):
     assert (await world.get("/v1/console/history?service=web&last=6h&node=n1&id=web-1")).json["steps"] == []
     find, impact, history = world.console.asked
     assert (find.query, find.limit, impact.node, history.last_ms, history.id) == ("n", 3, "n1", 6 * 3_600_000, "web-1")
-
-
-@pytest.mark.ci
-async def test_servers_that_lack_a_call_are_named_as_the_reason(world):
-    world.console.failure = Unsupported("no such method")
-    response = await world.get("/v1/console/nodes")
-    assert (response.status, "do not support this request yet" in response.text) == (501, True)
 
 
 @pytest.mark.ci

@@ -7,7 +7,7 @@ import pytest
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.processes import ProcessState, RoleProcess
 from rostra.common.rpc.caller import TOKEN, acting_for
-from rostra.errors import PermissionDenied, Unsupported
+from rostra.errors import PermissionDenied
 from rostra.gateway.console.role_reports import RoleReports
 from rostra.gateway.console.roles import NoReport, with_roles
 from tests.support.virtual_time import in_virtual_time
@@ -23,7 +23,6 @@ def roles(is_healthy, status, tags):
     [
         (True, MemberStatus.ALIVE, {}, "running running running unknown"),
         (True, MemberStatus.ALIVE, {"down": "catalog,local"}, "running running down down"),
-        (True, MemberStatus.ALIVE, {"build": "0.2.0"}, "running running unknown unknown"),
         (False, MemberStatus.ALIVE, {}, "running unknown unknown unknown"),
         (False, MemberStatus.FAILED, {"down": "local"}, "down unknown unknown unknown"),
         (True, None, {}, "unknown running unknown unknown"),
@@ -50,7 +49,7 @@ def report(text):
         (report("gossip=down consensus=running"), "failed", "", "down running unknown unknown unknown unknown", "no_gossip"),
         (NoReport.UNREACHABLE, "alive", "rdw-s!", "running down waiting absent stopped unknown", "unreachable"),
         (NoReport.UNREACHABLE, "failed", "rdrrrr", "down unknown unknown unknown unknown unknown", "unreachable"),
-        (NoReport.OLD_VERSION, "alive", "r", "running unknown unknown unknown unknown unknown", "old_version"),
+        (NoReport.DENIED, "alive", "r", "running unknown unknown unknown unknown unknown", "denied"),
     ],
 )
 def test_a_role_is_absent_only_if_the_list_is_complete(reported, status, tag, states, reason):
@@ -66,14 +65,12 @@ async def test_a_hanging_server_delays_nothing_and_results_are_neither_stale_nor
     async def fetch(node, address):
         if node in hanging:
             await asyncio.Event().wait()
-        if node == "old":
-            raise Unsupported("no such method")
         if TOKEN.get():
             raise PermissionDenied("Permission denied")
         return running
 
-    reports, servers = RoleReports(fetch), dict.fromkeys(("healthy", "frozen", "old"), "")
-    assert await reports.latest(servers) == {"healthy": running, "frozen": NoReport.PENDING, "old": NoReport.OLD_VERSION}
+    reports, servers = RoleReports(fetch), dict.fromkeys(("healthy", "frozen"), "")
+    assert await reports.latest(servers) == {"healthy": running, "frozen": NoReport.PENDING}
     with acting_for("other"):
         assert (await reports.latest(servers))["healthy"] is NoReport.DENIED
     await asyncio.sleep(4)

@@ -129,7 +129,6 @@ def test_a_trouble_outweighs_good_news_about_its_subject_and_joins_bad_news():
     [
         ([member("a")], True, "passing", "No node"),
         ([member("a")], False, "unknown", "node:read"),
-        ([with_tags("a", build="0.2.0")], True, "unknown", "do not report certificate expiry: 1"),
         ([with_tags("a", cert_gossip="86400:https")], False, "warning", "a: the certificate for https expires on 1970-01-02 00:00 UTC."),
         ([with_tags(f"n{n}", cert_gossip=f"{n * 60}:grpc") for n in range(50)], True, "critical", "Other affected nodes: 47."),
     ],

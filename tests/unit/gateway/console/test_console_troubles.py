@@ -11,7 +11,7 @@ from rostra.common.model.troubles import KINDS, MAX_TAG_CHARACTERS, Trouble, tro
 from rostra.gateway.console import verdicts
 from rostra.gateway.console.troubles import HEALTHY_TEXTS, Observations, rejection_verdict, trouble_verdicts
 
-from .servers import member, with_tags
+from .servers import with_tags
 
 ROOT = Path(__file__).parents[4]
 
@@ -112,12 +112,6 @@ def test_a_kind_that_this_version_does_not_know_is_not_well(value):
 def test_what_could_not_be_seen_is_unknown_but_hides_no_trouble():
     found = judged(Trouble("clock_off"), lack=verdicts.query_failed("gossip does not respond"))
     assert not_passing(found) == dict.fromkeys(HEALTHY_TEXTS, "unknown") | {"clock": "warning"}
-
-
-def test_older_nodes_are_counted_and_do_not_hold_up_an_upgrade():
-    found = judged(members=[with_tags("old", build="0.3.0"), member("new")])["clock"]
-    assert found.state == "passing"
-    assert found.text.endswith("which do not report problems: 1.")
 
 
 def test_the_tag_stays_short_and_loses_warnings_first():

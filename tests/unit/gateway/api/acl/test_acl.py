@@ -121,20 +121,19 @@ def test_the_token_of_a_request_has_three_sources(query: str, headers: dict[str,
     assert token_in(Parameters(query), headers) == token
 
 
-async def test_the_read_only_policy_is_there_before_and_after_its_first_use(guarded: World) -> None:
+async def test_the_read_only_policy_can_be_used_but_not_changed(guarded: World) -> None:
     path = "/v1/acl/policy/name/builtin/global-read-only"
     before: Any = (await guarded.get(path)).json
     assert (await guarded.get(f"/v1/acl/policy/{READ_ONLY_POLICY}")).json == before
-    for _ in range(2):
-        listed: Any = (await guarded.get("/v1/acl/policies")).json
-        assert [policy["Name"] for policy in listed] == ["global-management", before["Name"]]
-        for refused in (
-            await guarded.ask("DELETE", f"/v1/acl/policy/{READ_ONLY_POLICY}"),
-            await guarded.put(f"/v1/acl/policy/{READ_ONLY_POLICY}", json.dumps({**before, "Rules": 'acl = "write"'})),
-            await guarded.put("/v1/acl/policy", '{"Name":"Builtin/mine"}'),
-        ):
-            assert (refused.status, "builtin/" in refused.text) == (500, True)
-        token = await made(guarded, "token", '{"Policies":[{"Name":"builtin/global-read-only"}]}')
+    listed: Any = (await guarded.get("/v1/acl/policies")).json
+    assert [policy["Name"] for policy in listed] == ["global-management", before["Name"]]
+    for refused in (
+        await guarded.ask("DELETE", f"/v1/acl/policy/{READ_ONLY_POLICY}"),
+        await guarded.put(f"/v1/acl/policy/{READ_ONLY_POLICY}", json.dumps({**before, "Rules": 'acl = "write"'})),
+        await guarded.put("/v1/acl/policy", '{"Name":"Builtin/mine"}'),
+    ):
+        assert (refused.status, "builtin/" in refused.text) == (500, True)
+    token = await made(guarded, "token", '{"Policies":[{"Name":"builtin/global-read-only"}]}')
     checks = [{"Resource": resource, "Access": access} for access in ("read", "write") for resource in ("key", "acl", "operator")]
     responses: Any = (
         await guarded.ask("POST", "/v1/internal/acl/authorize", json.dumps(checks), {"X-Consul-Token": token["SecretID"]})

@@ -344,7 +344,7 @@ async def test_versions_name_the_consul_that_rostra_follows_and_leave_other_memb
     assert isinstance(members, list)
     assert response["Config"]["Version"] == response["Stats"]["build"]["version"] == "1.22.0"
     assert response["Config"]["RostraVersion"] == response["Stats"]["build"]["rostra_version"] == "0.1.0"
-    assert [member["Tags"]["build"] for member in members] == ["1.22.0+rostra.0.1.0:", "1.8.7:"]
+    assert [member["Tags"]["build"] for member in members] == ["1.22.0+rostra.0.12.0:", "1.8.7:"]
     assert response["DebugConfig"]["AdvertiseAddrLAN"] == response["Member"]["Addr"]
 
 

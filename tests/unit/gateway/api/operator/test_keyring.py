@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from rostra.common.model.members import Member, MemberStatus
-from rostra.errors import NoPath, Unsupported
+from rostra.errors import NoPath
 
 from ...conftest import SmallClient, World
 
@@ -74,15 +74,6 @@ async def test_a_client_lists_its_pool_and_has_a_server_change_the_other(world: 
     assert world.gossip.key_calls[1:] == [("use", KEY, "lan", 2), ("use", KEY, "wan", 2)]
 
 
-async def test_a_client_of_older_servers_changes_nothing(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    world.gossip.is_server = False
-    monkeypatch.setattr(world.gossip, "mirror_key_change", AsyncMock(side_effect=Unsupported("no such method")))
-    response = await world.ask("PUT", PATH, BODY)
-    assert response.status == 501
-    assert "send this request to a server" in response.text
-    assert world.gossip.key_calls == []
-
-
 @pytest.mark.parametrize("is_server", [True, False])
 async def test_keys_in_the_log_are_changed_once_for_both_pools(world: World, is_server: bool) -> None:
     world.gossip.has_private_keys, world.gossip.is_server = True, is_server
@@ -90,11 +81,9 @@ async def test_keys_in_the_log_are_changed_once_for_both_pools(world: World, is_
     assert world.gossip.key_calls == [("install", KEY, "lan", 0)]
 
 
-@pytest.mark.parametrize(("error", "status"), [(Unsupported("no such method"), 200), (NoPath(), 500)])
-async def test_an_older_datacenter_causes_only_a_warning(world: World, monkeypatch: pytest.MonkeyPatch, error, status: int) -> None:
+async def test_a_datacenter_that_cannot_be_reached_is_named(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     remote = Member("s1.dc2", "10.2.0.1", 8302, {"dc": "dc2"}, MemberStatus.ALIVE, 0)
     monkeypatch.setattr(world.gossip, "list_members", AsyncMock(return_value=([remote], 0)))
-    monkeypatch.setattr(SmallClient, "of", lambda *_: Mock(mirror_wan_key_change=AsyncMock(side_effect=error)))
+    monkeypatch.setattr(SmallClient, "of", lambda *_: Mock(mirror_wan_key_change=AsyncMock(side_effect=NoPath())))
     response = await world.ask("DELETE", PATH, BODY)
-    assert response.status == status
-    assert "dc2" in (response.headers["x-rostra-warning"] if status == 200 else response.text)
+    assert (response.status, "dc2" in response.text) == (500, True)

@@ -2,17 +2,14 @@
 
 import json
 from typing import Any
-from unittest.mock import AsyncMock
 
 import pytest
 
 from rostra.catalog.queries.execution import QueryExecution
-from rostra.catalog.serving.read_service import FreshReads
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.proto import consistency_from_proto
 from rostra.common.model.queries import QueryFailover
 from rostra.common.model.sessions import CreateSession, Session
-from rostra.errors import Unsupported
 
 from ...conftest import Response, World
 
@@ -187,8 +184,3 @@ async def test_a_read_needs_a_leader_unless_it_is_stale(world: World) -> None:
     refused = await world.get("/v1/query/q/execute")
     assert (refused.status, refused.text, refused.index) == (500, "No cluster leader", 1)
     assert (await world.get("/v1/query/q/execute?stale")).headers["x-consul-knownleader"] == "false"
-
-
-async def test_older_servers_have_no_queries(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(FreshReads, "wait_for_change", AsyncMock(side_effect=Unsupported("the servers do not know this call yet")))
-    assert (await world.get("/v1/query")).status == 501
