@@ -7,7 +7,7 @@ from contextlib import suppress
 import dns.exception
 import pytest
 
-from tests.support.waiting import Stopwatch, eventually
+from tests.support.waiting import eventually
 
 from ..deploy.previous import LAST, NoHistory, commit_of, prepared_version
 from ..harness.defaults import SOON_S
@@ -68,12 +68,15 @@ def test_not_even_the_first_response_has_a_result_from_before_the_reboot(switche
     node, _ = switched_off
     for role in ("gossip", "catalog", "dns", "gateway", "consensus"):
         node.start_one(role)
-    watch, code = Stopwatch(), "SERVFAIL"
-    while code == "SERVFAIL":  # without a pause: the old result was served for only 0.1 s
-        assert watch.is_within(SOON_S)
-        with suppress(dns.exception.Timeout):
-            code = node.dns.code("dead.service.consul", within_s=0.1)
-    assert code == "NXDOMAIN"
+
+    def first_code():
+        for _ in range(100):  # without a pause, because the old result would be served for only 0.1 s
+            with suppress(dns.exception.Timeout):
+                if (code := node.dns.code("dead.service.consul", within_s=0.1)) != "SERVFAIL":
+                    return code
+        return None
+
+    assert eventually(first_code, SOON_S, "DNS responds") == "NXDOMAIN"
 
 
 def test_a_leader_of_the_last_release_returns_the_services_too(rebooted):
