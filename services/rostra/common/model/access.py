@@ -353,7 +353,7 @@ class OidcCallback(Struct, frozen=True):
     code: str
     client_nonce: str
     iss: str | None = None
-    """The issuer. Empty if the provider sent none; None if the client does not forward it, like clients of version 0.4."""
+    """The issuer. Empty if the provider sent none; None if the client does not forward it."""
     error: str = ""
 
 
