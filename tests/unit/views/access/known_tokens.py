@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 
 from rostra.common.model.access import ANONYMOUS_SECRET, ANONYMOUS_TOKEN, Link, Policy, Token, TokenGrants
-from rostra.errors import Unavailable
+from rostra.errors import RostraError, Unavailable
 from rostra.views.access.callers import Callers, DownPolicy
 
 
@@ -13,6 +13,7 @@ class KnownTokens:
     def __init__(self, rules: Mapping[str, str]) -> None:
         """``rules`` has the policy of each secret."""
         self.upstream = "here"
+        self.refusal: RostraError | None = None
         self.on_change: Callable[[str], None] = lambda secret: None
         self.touch: Callable[[str], None] = lambda secret: None
         self._grants: dict[str, TokenGrants | None] = {}
@@ -34,6 +35,8 @@ class KnownTokens:
             self.on_change(each)
 
     async def look_up(self, secret: str, *, is_fresh: bool, timeout_s: float, waits_for_server: bool) -> TokenGrants | None:
+        if self.refusal is not None:
+            raise self.refusal
         if not self.upstream:
             raise Unavailable("no server answers")
         return self._grants.get(secret)
