@@ -104,7 +104,7 @@ class ReadRounds:
         return self._applied.index
 
     async def catch_up(self, consistency: Consistency, timeout_s: float | None = None, read_index: int | None = None) -> int:
-        """``wait_until_fresh`` without the first hold, for the leader's work that ends it."""
+        """``wait_until_fresh`` without the first hold, for the leader's work that ends it, and for sessions."""
         if consistency is Consistency.STALE:
             return self._applied.index
         limit_s = self._hold_s if timeout_s is None else min(timeout_s, self._hold_s)

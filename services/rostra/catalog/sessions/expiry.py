@@ -88,7 +88,7 @@ class SessionExpiry:
 
     async def _ensure_fresh(self) -> None:
         if not self._reads.fresh_index_now(Consistency.DEFAULT):
-            await self._reads.wait_until_fresh(Consistency.DEFAULT)
+            await self._reads.catch_up(Consistency.DEFAULT)
 
     def serving_term(self) -> int:
         """Returns the term in which the timers run. Raises ``NotLeader``."""
@@ -139,7 +139,7 @@ class SessionExpiry:
 
     async def _lead(self, term: int) -> None:
         """Runs the timers, and returns when this server no longer leads in that term."""
-        await self._reads.wait_until_fresh(Consistency.DEFAULT)
+        await self._reads.catch_up(Consistency.DEFAULT)
         wake = asyncio.Event()
         unsubscribe = self._leadership.listen(wake.set)
         sessions = asyncio.ensure_future(self._watch_sessions(wake))
