@@ -111,6 +111,8 @@ def run_remove(arguments: Sequence[str]) -> None:
     _refuse_own_agent(api, name)
     query = {"revoke-invitation": ""} if options.revoke_invitation else {}
     response = api.request("DELETE", path_of("acl", "node", name), "removing the node", query, accepted=(OK, NOT_FOUND))
+    if response.status != OK and not response.body:  # the path is unknown
+        raise NotFound("Error removing the node: the agent does not provide this endpoint, and may be Consul")
     if response.status != OK:
         raise NotFound(f"Node {name} not found. If its removal was interrupted, finish with: rostra rotate gossip-key")
     removal = json.loads(response.body)

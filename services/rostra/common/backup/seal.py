@@ -22,7 +22,7 @@ MAX_HEADER_BYTES: Final = 64 * 1024
 MAX_HEADER_LINES: Final = 2048
 """Limits for a header, because pyrage has none, and parses it again after each line."""
 
-_CORRUPT_HEADER: Final = "the encrypted snapshot is damaged or truncated: cannot read its header"
+_CORRUPT_HEADER: Final = "the encrypted snapshot is damaged or truncated: cannot read its header, or its format is not age v1"
 _ARMOR_END: Final = b"-----ENDAGEENCRYPTEDFILE-----"
 _OTHER_KEY: Final = re.compile(r"AGE-(SECRET-KEY-PQ|PLUGIN-[A-Z0-9._+-]+)-1", re.IGNORECASE)
 _NO_MATCH: Final = "No matching keys found"
@@ -61,7 +61,7 @@ def private_keys(text: str) -> list[PrivateKey]:
     """Parses the text of a key file, skipping keys of age's other types. Raises ``ValueError`` if it has no usable key, or a line that is
     neither a key nor a comment."""
     keys = []
-    for number, line in enumerate(map(str.strip, text.splitlines()), 1):
+    for number, line in enumerate(map(str.strip, text.replace("\ufeff", "").splitlines()), 1):
         if line and not line.startswith("#") and not _OTHER_KEY.match(line):
             try:
                 keys.append(Identity.from_str(line))

@@ -39,3 +39,7 @@ def test_a_file_for_hundreds_of_recipients_opens() -> None:
 def test_a_recipient_of_zeros_is_refused() -> None:
     with pytest.raises(ValueError, match="starts with age1"):
         public_key("age1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq5cu47z")
+
+
+def test_key_files_with_byte_order_marks_can_be_joined():
+    assert len(private_keys(f"\ufeff{new_key()[0]}\ufeff{new_key()[0]}")) == 2
