@@ -155,6 +155,9 @@ class Raft(Partial):
             return pb.ProposalResult(sequence=proposal.sequence, error=detail_from_error(NoLeader()))
         return pb.ProposalResult(sequence=proposal.sequence, index=log.append(proposal.data), term=log.term)
 
+    async def ConfirmFailures(self, request, context):
+        return pb.ConfirmFailuresResponse()
+
     async def ReadIndex(self, requests, context):
         await anext(requests)
         yield pb.ReadIndexResponse(hello=self._hello())

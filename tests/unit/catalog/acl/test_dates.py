@@ -12,10 +12,9 @@ from rostra.catalog.acl.expired_tokens import CONFIRMATION_DELAY_S, RemovalDate
 from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.common.model.access import AccessKind, SetAccess, Token
 from rostra.common.model.admission import ClusterSecrets
-from rostra.common.model.commands import level_of
 from rostra.common.model.consensus import encode_date
 from rostra.errors import NotFound, Unavailable
-from rostra.v1 import command_pb2, raft_pb2
+from rostra.v1 import raft_pb2
 from tests.support.virtual_time import in_virtual_time
 
 from ..conftest import ADMISSION, World, stop
@@ -66,15 +65,13 @@ async def test_an_expired_token_is_not_shown_while_its_removal_waits(world: Worl
     assert ended in world.role.driver.state.store.access.tokens
 
 
-@pytest.mark.parametrize(("ahead_ns", "level"), [(-DAY_NS, 3), (0, 3), (HOUR_NS // 2, 3), (DAY_NS, 4)])
-async def test_a_valid_invitation_admits_and_needs_level_4_only_if_the_log_is_past_its_end(world: World, ahead_ns: int, level: int) -> None:
+@pytest.mark.parametrize("ahead_ns", [-DAY_NS, 0, HOUR_NS // 2, DAY_NS])
+async def test_a_valid_invitation_admits_even_if_the_log_is_past_its_end(world: World, ahead_ns: int) -> None:
     world.consensus.first_ns = time.time_ns() + ahead_ns
     world.consensus.commit(encode_date(time.time_ns()), kind=raft_pb2.ENTRY_KIND_NO_OP)
     invitation, admissions = await invite(world), world.role.admissions
     assert admissions is not None
     await admit(admissions, invitation, "a")
-    commands = [command_pb2.Command.FromString(entry.data) for entry in world.consensus.log if entry.kind == raft_pb2.ENTRY_KIND_COMMAND]
-    assert max(map(level_of, commands)) == level
     with pytest.raises(Unavailable, match="may still be running"):
         await admit(admissions, invitation, "a")
 

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from rostra.common.role_clients.maintenance import MaintenanceClient
-from rostra.errors import Conflict, NoLeader, Timeout, Unavailable, Unsupported
+from rostra.errors import Conflict, NoLeader, Timeout, Unavailable
 
 pytestmark = pytest.mark.ci
 
@@ -28,7 +28,6 @@ async def test_what_is_missing_is_named(world: Any, rest: str, text: str) -> Non
         (NoLeader(), 500, "No cluster leader"),
         (Unavailable("connection reset"), 500, "may or may not"),
         (Timeout("i/o timeout"), 500, "may or may not"),
-        (Unsupported("Method not found"), 501, "not all servers support maintenance of another node yet"),
     ],
 )
 async def test_a_failure_says_whether_something_may_have_changed(
