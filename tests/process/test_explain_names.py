@@ -53,9 +53,9 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machine]:
         ("none.query.consul", 1, "the query found no healthy instance"),
         ("web.service.example.org", 1, "only names that end in .corp.example or .consul"),
         ("web..consul", 1, 'There is no service "web..consul"'),
-        ("api.v1", 2, "no DNS question can name the service"),
-        ("api.v1.service.consul", 2, "no DNS question can name the service"),
-        ("db.service.consul", 2, "no DNS question can name the service"),
+        ("api.v1", 2, "the service name is not a valid DNS name"),
+        ("api.v1.service.consul", 2, "the service name is not a valid DNS name"),
+        ("db.service.consul", 2, "the service name is not a valid DNS name"),
     ],
 )
 def test_it_takes_the_name_that_dig_was_given(node: Machine, name: str, code: int, said: str) -> None:
