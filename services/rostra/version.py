@@ -3,6 +3,8 @@
 VERSION = "0.13.0"
 OLDEST_PEER = "0.12"
 """The oldest release that may run beside this one. Older peers are refused; the data that they stored still opens."""
+TOO_OLD = f"rostra {VERSION} works only with {OLDEST_PEER} or later"
+"""The end of each refusal of an old peer. It identifies the error, also after that has passed through another process."""
 
 COMMAND_LEVEL = 9
 """The newest level of commands in the replicated log that this version understands (docs/design/versions.md)."""
@@ -37,4 +39,4 @@ def is_too_old(version: str) -> bool:
 def too_old_message(peer: str, version: str = "") -> str:
     """Returns the refusal of a peer, with both versions. ``version`` is the peer's, if it is known."""
     runs = f"rostra {version}" if version else f"a rostra before {OLDEST_PEER}"
-    return f"{peer} runs {runs}, and rostra {VERSION} works only with {OLDEST_PEER} or later"
+    return f"{peer} runs {runs}, and {TOO_OLD}"

@@ -39,7 +39,7 @@ def test_a_client_and_a_replica_refuse_the_server_until_it_is_upgraded(tmp_path,
         client = fleet.add_client("c1", IMPATIENT)
         try:
             for node, name in ((client, "agent"), (replica, "replica")):
-                node.start_one(name).wait_for_line(f"not using a catalog.*older than {OLDEST_PEER}.*rostra {VERSION}")
+                node.start_one(name).wait_for_line(f"not using a catalog.*before {OLDEST_PEER}.*rostra {VERSION}")
                 node.wait_until_live(name)
                 for path in ("catalog/nodes", "catalog/nodes?stale", "health/service/consul?stale", "catalog/datacenters", "kv/a"):
                     assert_refused(node, "GET", f"/v1/{path}")

@@ -27,8 +27,8 @@ def test_a_new_cluster_has_all_records_of_a_backup(fixture: Fixture, tmp_path: P
     directory = archives.unpack(fixture, tmp_path)
     files = sorted((directory / archives.BACKUPS).iterdir())
     assert files
-    for file in files:
-        with cluster_of(fixture, tmp_path / file.name) as cluster:
+    for number, file in enumerate(files):
+        with cluster_of(fixture, tmp_path / str(number)) as cluster:
             server = cluster.first
             if fixture.has_admission:
                 source = files[0] if file.name == "plain.snap" else file

@@ -23,7 +23,7 @@ from tests.support.virtual_time import in_virtual_time
 from .conftest import World
 from .fake_catalog import IDENTITY, service_topic
 
-BOTH_VERSIONS = f"older than 0.12, which rostra {VERSION} does not support"
+BOTH_VERSIONS = f"before 0.12, and rostra {VERSION} works only with"
 WEB = service_topic("web")
 REGISTRATION = Registration(Node("n2", "127.0.0.1"), service=Service("web", "web"))
 
@@ -69,7 +69,7 @@ async def test_every_request_fails_with_both_versions_and_the_cause_is_logged_on
             with pytest.raises(Unavailable, match=BOTH_VERSIONS):
                 await request()
         assert (world.catalogs[0].subscribes, world.catalogs[0].writes_begun, hub.ready) == ([], 0, False)
-        assert warnings(caplog) == [f"the catalog of node n1 runs a version {BOTH_VERSIONS}: upgrade it"]
+        assert warnings(caplog) == [f"the catalog of node n1 runs a rostra {BOTH_VERSIONS} 0.12 or later"]
 
 
 @in_virtual_time

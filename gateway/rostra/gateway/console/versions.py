@@ -7,7 +7,7 @@ from rostra.common.model.servers import is_rostra_agent
 from rostra.gateway.console.troubles import some_names
 from rostra.gateway.console.verdicts import State, Verdict
 from rostra.v1.common_pb2 import ConnectedReplica
-from rostra.version import OLDEST_PEER, VERSION, is_too_old
+from rostra.version import TOO_OLD, is_too_old
 
 
 def versions_verdict(members: Iterable[Member], replicas: Iterable[ConnectedReplica]) -> Verdict | None:
@@ -16,5 +16,5 @@ def versions_verdict(members: Iterable[Member], replicas: Iterable[ConnectedRepl
     versions = [*((each.name, each.tags.get("build", "")) for each in agents), *((each.name, each.version) for each in replicas)]
     if not (old := [f"{name} ({version})" for name, version in versions if is_too_old(version)]):
         return None
-    text = f"rostra {VERSION} works only with {OLDEST_PEER} or later, and refuses {some_names(old)}."
+    text = f"{TOO_OLD}, and refuses {some_names(old)}."
     return Verdict(State.CRITICAL, text, "Stop these agents, and start them with this version.")

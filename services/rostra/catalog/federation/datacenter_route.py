@@ -26,8 +26,8 @@ from rostra.common.model.identity import Identity
 from rostra.common.model.servers import DatacenterHealth
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, WatchStream
 from rostra.common.role_clients.messages import IDLE_REPORT_S, BarrierRequest, BarrierResponse, Pace
-from rostra.common.rpc.hello import TOO_OLD
 from rostra.errors import FOR_CLIENTS, NoPath
+from rostra.version import too_old_message
 from rostra.views.failover.connection import Connection
 from rostra.views.failover.core import Demand, Reason, State
 from rostra.views.failover.driver import FailoverDriver
@@ -151,7 +151,7 @@ class DatacenterRoute:
         """Returns the addresses of the living servers that are not known to be too old. Raises ``NoPath`` if all of them are."""
         addresses = [each.address for each in self._upstreams if each.address not in self._driver.too_old]
         if self._upstreams and not addresses:
-            raise NoPath(f"{NoPath()}: {self._datacenter} {TOO_OLD}")
+            raise NoPath(f"{NoPath()}: {too_old_message(self._datacenter)}")
         return addresses
 
     @contextlib.contextmanager

@@ -65,11 +65,11 @@ from rostra.common.model.secret import bounded_secret
 from rostra.common.model.servers import Datacenter
 from rostra.common.model.topics import KEYS_AND_SESSIONS, Topic, TopicKind, prefix_and_separator, token_topic
 from rostra.common.rpc.caller import SENDER, TOKEN
-from rostra.common.rpc.hello import TOO_OLD, check_hello, describe, make_hello, may_be_too_old
+from rostra.common.rpc.hello import check_hello, describe, make_hello, may_be_too_old
 from rostra.errors import BadRequest, Busy, NotReady, NotServed, PermissionDenied, Resync, RostraError, UnknownToken
 from rostra.v1 import catalog_pb2, catalog_stream_pb2, catalog_stream_pb2_grpc, common_pb2
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
-from rostra.version import is_too_old
+from rostra.version import is_too_old, too_old_message
 
 log = logging.getLogger("rostra.catalog")
 
@@ -290,7 +290,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             return
         members = (each for each in self._members.named(hello.node.name) if each.tags.get("id") == hello.node.id)
         if not has_fields or any(each.status is MemberStatus.ALIVE and is_too_old(each.tags.get("build", "")) for each in members):
-            reason = f"the {describe(hello):.200} {TOO_OLD}"
+            reason = too_old_message(f"the {describe(hello):.200}")
             if (now := asyncio.get_running_loop().time()) - self._warned_at >= WARN_EVERY_S:
                 self._warned_at = now
                 log.warning("refusing an agent", extra={"reason": reason})

@@ -56,12 +56,13 @@ from rostra.common.role_clients.messages import (
 from rostra.common.role_clients.streams import BidiStream, in_groups, milliseconds
 from rostra.common.role_clients.token_messages import WatchTokens, token_request, token_states
 from rostra.common.rpc.caller import IS_SYNC
-from rostra.common.rpc.hello import TOO_OLD, make_hello, may_be_too_old
+from rostra.common.rpc.hello import make_hello, may_be_too_old
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.common.rpc.status import error_from_detail
 from rostra.errors import NotServed, Unavailable
 from rostra.v1 import catalog_stream_pb2, common_pb2
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
+from rostra.version import too_old_message
 
 _RELATIONS: Final = {each.value: each for each in Relation}
 _VERSION_PROBE: Final = catalog_stream_pb2.WatchRequest(
@@ -196,7 +197,7 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
         self._needs_version_probe = may_be_too_old(message.hello)
         # Releases before 0.8 lack the last feature flag. A Hello with a refusal has no flags in any release.
         if self._needs_version_probe and not (message.marks_merged_deltas or self.refusal):
-            raise NotServed(f"the {self.peer} {TOO_OLD}")
+            raise NotServed(too_old_message(f"the {self.peer}"))
         self.relation = _RELATIONS.get(message.relation, Relation.SAME)  # unspecified if the opening had no position
         self._update_datacenters(message)
 
@@ -210,7 +211,7 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
             while not isinstance(event := await self.receive(), BarrierResponse):
                 report = event if isinstance(event, Contact) else report
             if str(event.error) == _PROBE_ERROR_BEFORE_0_12:
-                raise NotServed(f"the {self.peer} {TOO_OLD}")
+                raise NotServed(too_old_message(f"the {self.peer}"))
         return report
 
     def _update_datacenters(self, message: catalog_stream_pb2.WatchResponse) -> None:

@@ -7,13 +7,11 @@ from rostra.common.access.modes import AccessMode
 from rostra.common.model.identity import Identity
 from rostra.errors import Conflict, RostraError
 from rostra.v1 import common_pb2
-from rostra.version import OLDEST_PEER, VERSION
+from rostra.version import TOO_OLD, too_old_message
 
 PROTOCOL_MIN: Final = 1
 PROTOCOL_MAX: Final = 2
 """Both versions have the same messages. Version 2 only proves that the sender is newer than 0.12."""
-TOO_OLD: Final = f"runs a version older than {OLDEST_PEER}, which rostra {VERSION} does not support: upgrade it"
-"""The end of each error that refuses an old peer. It identifies the error, also after it has passed through another process."""
 
 
 def make_hello(
@@ -51,7 +49,7 @@ def may_be_too_old(hello: common_pb2.Hello) -> bool:
 
 def version_note(error: RostraError | TimeoutError) -> str:
     """Returns a suffix for the text of an error that ``error`` has caused. It is empty unless a server was refused as too old."""
-    return f": the server {TOO_OLD}" if TOO_OLD in str(error) else ""
+    return f": {too_old_message('the server')}" if TOO_OLD in str(error) else ""
 
 
 def describe(hello: common_pb2.Hello) -> str:

@@ -14,10 +14,10 @@ from typing import Protocol
 from rostra.common.model.consistency import Contact
 from rostra.common.role_clients.catalog_stream import WatchStream
 from rostra.common.role_clients.messages import REPORT_S
-from rostra.common.rpc.hello import TOO_OLD
 from rostra.common.rpc.status import drop_tracebacks
 from rostra.common.telemetry.logs import TRACE
 from rostra.errors import FOR_CLIENTS, NoLeader, NoServers, NotConnected, NotServed, RostraError, Unavailable
+from rostra.version import TOO_OLD
 from rostra.views import metrics
 from rostra.views.failover.causes import FailureCauses
 from rostra.views.failover.connection import REASON_TEXTS, Connection

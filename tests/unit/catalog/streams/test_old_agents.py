@@ -22,7 +22,7 @@ def stream(world: World, opening: WatchRequest | WriteRequest) -> BidiStream:
 
 
 async def test_an_old_agent_is_refused_with_both_versions_and_logged_once(world: World, caplog: pytest.LogCaptureFixture) -> None:
-    reason = f"the dns of node c1 runs a version older than 0.12, which rostra {VERSION} does not support: upgrade it"
+    reason = f"the dns of node c1 runs a rostra before 0.12, and rostra {VERSION} works only with 0.12 or later"
     for opening in (WatchRequest(hello=hello("dns")), WriteRequest(hello=hello("dns"))):
         with pytest.raises(NoLeader, match=reason):
             await stream(world, opening).__aenter__()
@@ -33,7 +33,7 @@ async def test_an_agent_that_only_gossip_shows_as_old_is_refused_until_it_is_upg
     opening = WatchRequest(hello=hello("gateway"), packed_layout=1)
     world.gossip.change(member("c1", build="0.11.0"))
     await world.until(lambda: "c1" in world.role.members.members)
-    with pytest.raises(NoLeader, match=r"older than 0\.12"):
+    with pytest.raises(NoLeader, match=r"before 0\.12"):
         await stream(world, opening).__aenter__()
     async with stream(world, WatchRequest(hello=hello("gateway", protocol_max=2), packed_layout=1)) as despite_its_old_tag:
         assert despite_its_old_tag.cluster_id
