@@ -8,8 +8,9 @@ from functools import partial
 from typing import Final
 
 from rostra.common.files.disk_threads import DiskThreads
+from rostra.common.model.known_peers import KnownPeers
 from rostra.errors import ConfigError, Unavailable
-from rostra.gossip.storage import KnownPeers, PoolStorage
+from rostra.gossip.storage import PoolStorage
 
 _log = logging.getLogger("rostra.gossip")
 

@@ -23,6 +23,7 @@ from msgspec.structs import replace
 
 from rostra.common.model.addresses import host_port
 from rostra.common.model.coordinates import Coordinate
+from rostra.common.model.known_peers import KnownPeers
 from rostra.common.model.members import Member, MemberChange, MemberStatus
 from rostra.common.model.servers import RESTORED_TAG, ROLE_TAG, SERVER_ROLE
 from rostra.errors import BadRequest, ConfigError, Conflict, NotReady
@@ -47,7 +48,7 @@ from rostra.gossip.serf.key_queries import KeyOperation
 from rostra.gossip.serf.queries import QueryAcked, QueryClosed, QueryKey, QueryRequest, QueryResponded
 from rostra.gossip.serf.query_responses import KeyChangeRequested
 from rostra.gossip.serf.serf import NameLost
-from rostra.gossip.storage import KnownPeers, PoolStorage
+from rostra.gossip.storage import PoolStorage
 from rostra.gossip.swim.admission import ANYWHERE, Networks
 from rostra.gossip.swim.membership import Admit, NameClaimed, NodeSuspected, admit_all
 from rostra.gossip.swim.name_conflicts import Namesake

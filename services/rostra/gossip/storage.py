@@ -14,6 +14,7 @@ from typing import Final
 import msgspec
 
 from rostra.common.files.durable import make_directory, replace_file
+from rostra.common.model.known_peers import KnownPeers, PeersFile
 from rostra.errors import BadRequest, ConfigError
 from rostra.gossip.wire.keyring import decode_key, encode_key
 
@@ -24,39 +25,6 @@ _NEW_KEYRING: Final = (
     "Copy it from another agent. Or delete it, and start with -encrypt set to the key that the cluster uses now: without a key, this "
     "agent would gossip unencrypted"
 )
-
-
-class KnownPeers(msgspec.Struct, frozen=True):
-    """What a member remembers of its pool across restarts.
-
-    - ``addresses``: host:port of the members that were last seen alive.
-    - ``member_time``, ``event_time``, ``query_time``: the Lamport clocks, so that old events are not delivered again.
-    - ``has_left``: this member left gracefully, so it rejoins these peers only if the configuration says so.
-    - ``members``: host:port of the alive and the failed members by name, because the catalog does not store their ports.
-    - ``cluster``: the ID of the cluster that this member belongs to.
-    - ``stays_out``: like ``has_left``, but it lasts for any number of runs, until this member joins a pool.
-    """
-
-    addresses: tuple[str, ...] = ()
-    member_time: int = 0
-    event_time: int = 0
-    query_time: int = 0
-    has_left: bool = False
-    members: dict[str, str] = msgspec.field(default_factory=dict)
-    cluster: str = ""
-    stays_out: bool = False
-    keeps_cluster: bool = False
-    """The server has left the pool, but is still a member of Raft, so ``pinned_cluster`` still applies."""
-
-    @property
-    def pinned_cluster(self) -> str:
-        """The only cluster ID that a server whose roles run on several hosts accepts, or an empty string if it accepts any."""
-        return "" if self.has_left and not self.keeps_cluster else self.cluster
-
-
-class _PeersFile(msgspec.Struct):
-    format: int
-    peers: KnownPeers
 
 
 class PoolStorage:
@@ -71,7 +39,7 @@ class PoolStorage:
 
     def load_peers(self) -> KnownPeers:
         try:
-            content = msgspec.json.decode(self._peers_file.read_bytes(), type=_PeersFile)
+            content = msgspec.json.decode(self._peers_file.read_bytes(), type=PeersFile)
         except FileNotFoundError, NotADirectoryError:
             return KnownPeers()
         except (OSError, ValueError, msgspec.DecodeError) as error:
@@ -82,7 +50,7 @@ class PoolStorage:
 
     def save_peers(self, peers: KnownPeers) -> None:
         with self._writing:
-            _replace(self._peers_file, msgspec.json.encode(_PeersFile(_FORMAT, peers)))
+            _replace(self._peers_file, msgspec.json.encode(PeersFile(_FORMAT, peers)))
 
     def load_keys(self) -> tuple[bytes, ...]:
         """Returns the keys, primary first, or an empty tuple if there is no file. The file has Serf's format: a JSON array of base64

@@ -18,14 +18,12 @@ from ..harness.machines import Machine, Site, servers_in, started
 from ..harness.program import prepared_rostra
 from ..harness.running import Running
 from ..tls.pki import Pki
-from .grpc_calls import CONSENSUS, GOSSIP, REFUSED, Certificate, call
+from .grpc_calls import CONSENSUS, GOSSIP, REFUSED, call
+from .servers import ACL, ROOT, made, put, tls_flag
 
 pytestmark = pytest.mark.process
 
 NETWORK: Final = "127.61.1"
-ROOT: Final = "secret of the management token"
-ACL: Final = f'-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{ROOT}" }} }}'
-NAMES: Final = "verify_server_hostname = true"
 FOR_AGENTS: Final = {"CheckMembers", "ListMembers", "WatchMembers", "ListCoordinates", "ReportReplica"}
 """A client agent asks whether its own callers are admitted, and a replica reads gossip and reports itself."""
 LIST_ROLES: Final = "/rostra.v1.RoleService/ListRoles"
@@ -44,15 +42,6 @@ def open_to(address: str, listener: ListenerKind = ListenerKind.SERVER_PORT, **c
     return {path.rpartition("/")[2] for path, status in found.items() if status not in (REFUSED, "UNIMPLEMENTED")}
 
 
-def put(server: Machine, path: str, body: Any) -> Any:
-    def ask() -> Any:
-        response = server.api.ask("PUT", path, body, headers={"X-Consul-Token": ROOT})
-        assert response.status_code == 200, response.text
-        return response.json()
-
-    return eventually(ask, 30, f"{server.name} writes {path}")
-
-
 def token_with(server: Machine, rules: str) -> str:
     policy = put(server, "/v1/acl/policy", {"Name": "".join(filter(str.isalpha, rules)), "Rules": rules})
     return str(put(server, "/v1/acl/token", {"Policies": [{"ID": policy["ID"]}]})["SecretID"])
@@ -62,15 +51,6 @@ def assert_closed_and_working(servers: Site, **caller: Any) -> None:
     for server in servers.up:
         put(server, "/v1/kv/a", server.name)
         assert open_to(port_of(server), **caller) == set()
-
-
-def made(pki: Pki, kind: str, *flags: str) -> Certificate:
-    return (pki.ca_file, *pki.make(kind, *flags, f"-ca={pki.ca_file}", f"-key={pki.work}/consul-agent-ca-key.pem"))
-
-
-def tls_flag(certificate: Certificate, more: str = NAMES) -> str:
-    authority, chain, key = certificate
-    return f'-hcl=tls {{ internal_rpc {{ ca_file = "{authority}" cert_file = "{chain}" key_file = "{key}" {more} }} }}'
 
 
 @pytest.fixture(scope="module")

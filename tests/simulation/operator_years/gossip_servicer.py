@@ -4,9 +4,10 @@ import time
 
 from msgspec.structs import replace
 
+from rostra.common.model.known_peers import KnownPeers
 from rostra.common.model.members import Member, MemberStatus
 from rostra.errors import Unavailable
-from rostra.gossip.storage import KnownPeers, PoolStorage
+from rostra.gossip.storage import PoolStorage
 from rostra.v1 import gossip_pb2 as pb
 from tests.unit.catalog.fake_gossip_servicer import FakeGossip, member_to_proto
 

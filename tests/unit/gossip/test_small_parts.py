@@ -7,11 +7,12 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
+from rostra.common.model.known_peers import KnownPeers
 from rostra.errors import BadRequest, ConfigError
 from rostra.gossip.core import push_pull_scale
 from rostra.gossip.joining import resolve, split
 from rostra.gossip.serf.departure import Departure, LeaveStep
-from rostra.gossip.storage import KnownPeers, PoolStorage
+from rostra.gossip.storage import PoolStorage
 from rostra.gossip.swim.admission import same_datacenter, servers_only
 from rostra.gossip.swim.awareness import Awareness
 from rostra.gossip.swim.broadcasts import BroadcastQueue

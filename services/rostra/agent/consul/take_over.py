@@ -24,10 +24,11 @@ from rostra.agent.consul.registrations import Registrations
 from rostra.agent.tokens import FILE as TOKENS
 from rostra.common.files.durable import changing_directory, make_directory, replace_file
 from rostra.common.model.catalog import HealthStatus
+from rostra.common.model.known_peers import KnownPeers
 from rostra.common.model.topics import node_check_key, node_service_key
 from rostra.config import Settings
 from rostra.errors import RostraError
-from rostra.gossip.storage import KnownPeers, PoolStorage
+from rostra.gossip.storage import PoolStorage
 from rostra.local.storage import LocalStore
 from rostra.local.ttl_states import TtlStates
 

@@ -6,6 +6,7 @@
 ``lag``              tracks how long an expected effect has been missing
 ``troubles``         registry: the persistent problems that ``rostra status`` shows, and their gossip tag
 ``addresses``        HOST:PORT
+``known_peers``      the content of a gossip pool's peers file
 ``members``          a member of a gossip pool, and its changes
 ``coordinates``      a network coordinate; ``distance`` orders nodes by distance, and ``proto_coordinates`` converts it
 ``events``           a user event, and its encoding in a Serf user event

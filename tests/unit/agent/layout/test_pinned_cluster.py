@@ -8,13 +8,14 @@ from rostra.agent.layout.wrong_flags import WrongFlag
 from rostra.common.listener.addressee import Addressee, Recipient
 from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.model.identity import Identity
+from rostra.common.model.known_peers import KnownPeers
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.health import is_serving
 from rostra.common.telemetry import troubles
 from rostra.config import load
 from rostra.errors import RostraError
 from rostra.gossip.pool import Pool
-from rostra.gossip.storage import KnownPeers, PoolStorage
+from rostra.gossip.storage import PoolStorage
 from tests.support.builders import context_for
 from tests.support.ports import free_port
 

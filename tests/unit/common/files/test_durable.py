@@ -9,6 +9,7 @@ import pytest
 
 from rostra.agent.directory import DataDirectory
 from rostra.common.files.durable import make_directory, replace_file
+from rostra.common.model.known_peers import KnownPeers
 from rostra.consensus.core.configuration import Configuration
 from rostra.consensus.core.model import Member, Suffrage
 from rostra.consensus.core.timing import DEVELOPMENT_TIMING
@@ -17,7 +18,7 @@ from rostra.consensus.raft.driver import Consensus
 from rostra.consensus.storage.lmdb_store import LmdbStore
 from rostra.consensus.storage.snapshots import FileSnapshots, MemorySnapshots
 from rostra.consensus.storage.storage import MemoryStore
-from rostra.gossip.storage import KnownPeers, PoolStorage
+from rostra.gossip.storage import PoolStorage
 from rostra.local.storage import LocalStore
 
 from ..recorded_disk import disk as disk

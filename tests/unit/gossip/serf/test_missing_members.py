@@ -6,10 +6,11 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from rostra.common.model.known_peers import KnownPeers
 from rostra.common.model.members import MAX_MISSING, Member, MemberStatus
 from rostra.errors import BadRequest, NotFound
 from rostra.gossip.serf.members import SerfMembers
-from rostra.gossip.storage import KnownPeers, PoolStorage
+from rostra.gossip.storage import PoolStorage
 from rostra.gossip.swim.membership import Node, NodeState
 from rostra.gossip.swim.timing import LAN
 from rostra.gossip.wire.address import Address
