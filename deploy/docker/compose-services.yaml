@@ -73,7 +73,6 @@ services:
         umask 077
         if [ ! -e admin/cluster.json ]; then
           rostra init -servers catalog-1,catalog-2,catalog-3 admin > /dev/null
-          echo "disable_kv_key_validation = false" > admin/server.hcl # not on an upgrade: applications may use names with ".."
         fi
         [ ! -e admin/server.hcl ] || cmp -s admin/server.hcl config/server.hcl || cp admin/server.hcl config
         cmp -s admin/cluster.json servers/cluster.json || cp admin/cluster.json servers

@@ -45,7 +45,6 @@ services:
         cd /secrets
         if [ ! -e admin/cluster.json ]; then
           rostra init -servers server-1,server-2,server-3 admin > /dev/null
-          echo "disable_kv_key_validation = false" > admin/server.hcl # not on an upgrade: applications may use names with ".."
         fi
         [ ! -e admin/server.hcl ] || cmp -s admin/server.hcl config/server.hcl || cp admin/server.hcl config
         cmp -s admin/cluster.json servers/cluster.json || cp admin/cluster.json servers

@@ -3,5 +3,3 @@
 init_from       = "s3://example-backups/rostra"
 backup_key_file = "/run/rostra-backup.key"
 retry_join      = ["10.0.0.1", "10.0.0.2", "10.0.0.3"] # the restore is refused if one of these servers is running
-
-disable_kv_key_validation = false

@@ -2,5 +2,3 @@
 # is read as configuration.
 init_from        = "/etc/rostra-cluster.json"
 bootstrap_expect = 3
-
-disable_kv_key_validation = false

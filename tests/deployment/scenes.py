@@ -124,7 +124,6 @@ def the_cluster_is_closed(operator: Operator) -> None:
         assert operator.ask("GET", "/v1/operator/keyring", at=at, is_anonymous=True).text == "Reading keyring denied by ACLs", at
         assert operator.ask("GET", "/v1/kv/installed", at=at, is_anonymous=True).status_code == 403, at
     assert operator.ask("GET", "/v1/kv/a").status_code == 404
-    assert "disable_kv_key_validation" in operator.shell("helm -n rostra get manifest rostra")
     assert operator.ask("GET", "/v1/operator/keyring").json()[0]["Keys"]
 
 

@@ -172,23 +172,6 @@ def test_compose_writes_the_secrets_once_and_rostra_takes_each_command_line(file
         ] == [], name
 
 
-@pytest.mark.parametrize("is_upgrade", [False, True])
-@pytest.mark.parametrize("file", [*CLUSTERS, SPLIT], ids=lambda path: path.name)
-def test_compose_validates_key_names_only_in_new_clusters(file, is_upgrade, tmp_path):
-    services = documents(file)[0]["services"]
-    for name in ("admin", "servers", "clients", "config"):
-        (tmp_path / name).mkdir()
-    if is_upgrade:
-        init.run(["-servers=server-1,server-2,server-3", str(tmp_path / "admin")])
-    script = services["init"]["command"][0].replace("/secrets", str(tmp_path)).replace("$$", "$")
-    subprocess.run(["sh", "-ec", f'rostra() {{ "{sys.executable}" -m rostra "$@"; }}\n{script}'], check=True, timeout=120)
-    [directory] = {
-        service["environment"]["ROSTRA_CONFIG_DIR"] for name, service in services.items() if name.startswith(("server", "catalog"))
-    }
-    settings = load(["-dev"], {"ROSTRA_CONFIG_DIR": directory.replace("/secrets", str(tmp_path))}).settings
-    assert settings.limits.disable_kv_key_validation is is_upgrade
-
-
 @pytest.mark.parametrize("role", ["gateway", "dns"])
 def test_replicas_in_compose_share_no_name_port_or_directory_and_rostra_takes_their_command_line(role: str, tmp_path: Path) -> None:
     service = documents(REPLICAS)[0]["services"][role]

@@ -3,16 +3,6 @@
 {{- $ports := omit (include "rostra.serverPorts" . | fromYaml) "metrics" -}}
 {{ include "rostra.nodeConfig" . }}
 server: true
-{{- /*
-Existing servers keep their setting, because applications may rely on key names with "..".
-Without a cluster, as in Argo CD, lookups are empty, and an upgrade looks like an install.
-Every namespace has kube-root-ca.crt, and reading it needs no permission to list.
-*/}}
-{{- $installed := lookup "v1" "ConfigMap" .Release.Namespace "rostra-server" }}
-{{- $isNew := and .Release.IsInstall (not $installed) (lookup "v1" "ConfigMap" .Release.Namespace "kube-root-ca.crt") }}
-{{- if and (ne .Values.security "none") (or $isNew (dig "data" "1-chart.json" "" $installed | contains "disable_kv_key_validation")) }}
-disable_kv_key_validation: false
-{{- end }}
 {{- if .Values.ipv6 }}
 bind_addr: "::"
 {{- end }}

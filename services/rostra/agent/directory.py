@@ -18,6 +18,7 @@ from typing import Final
 
 from rostra.agent.shared_ports import SharedPorts
 from rostra.common.files.durable import make_directory, replace_file
+from rostra.common.files.earlier_data import has_earlier_data, mark_as_current
 from rostra.common.files.locks import Taken, lock_file
 from rostra.common.net.listening import OWN_PORTS, Ports
 from rostra.common.text.text_files import decode
@@ -54,6 +55,8 @@ class DataDirectory:
             raise RostraError(f"data directory {path}: {error.strerror}") from None
         if path.stat().st_mode & stat.S_IWOTH:
             log.warning("data directory is world-writable", extra={"folder": path, "advice": f"chmod o-w {path}"})
+        if "catalog" in roles or ("consensus" in roles and not has_earlier_data(path)):
+            mark_as_current(path)
         is_shared = WITHOUT_LISTENER.issuperset(roles)
         for role in roles:
             self._lock(role, is_shared=is_shared)

@@ -50,8 +50,10 @@ from rostra.agent.reloading import Reloader
 from rostra.agent.signals import SignalHandlers, hold_signals, ignore_signals
 from rostra.agent.supervision import ServiceManager, SupervisionPart
 from rostra.agent.tls.certificates import ProcessCertificates
+from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.credentials import restrict_grpc
 from rostra.agent.tls.expiry_watch import ExpiryWatch
+from rostra.agent.tls.own_name import require_own_name
 from rostra.agent.tokens import AgentTokens
 from rostra.agent.wiring import Wiring
 from rostra.common import taken_ports
@@ -214,6 +216,7 @@ class _Agent:
         self._certificates = ProcessCertificates(settings.tls)
         if is_inside_consul_directory(Path(settings.server.data_dir)):
             take_over(settings)
+            self._loaded = self._load()  # the imported peers decide where a lone server listens
         if settings.server.data_dir and not settings.roles.is_replica:
             directory = DataDirectory(Path(settings.server.data_dir), settings.roles.run)
         if directory is not None and self._manager.is_present:
@@ -233,6 +236,8 @@ class _Agent:
                 settings = wiring.use_servers()
         else:
             identity, node_enforces = _own_identity(settings, directory), False
+        wiring.connector.expect(CertificateNames.of(identity.datacenter, settings.dns.domain))
+        require_own_name(self._loaded, self._certificates, identity.datacenter)
         self._manager.starting()
         reloader = Reloader(self._loaded, self._load, self._manager)
         reloader.register(lambda new: new.logs.level, apply=logs.set_level)

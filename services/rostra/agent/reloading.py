@@ -128,8 +128,6 @@ class Reloader:
 def changes(old: Loaded, new: Loaded) -> Changes:
     """Compares two configurations of one process."""
     changed = [path for path in SETTINGS if old.values[path] != new.values[path]]
-    if old.settings.public_grpc.follows_http != new.settings.public_grpc.follows_http and "ports.grpc" not in changed:
-        changed.append("ports.grpc")  # setting it changes the port's rules, even with the default value
     return Changes(
         tuple(path for path in changed if SETTINGS[path].reloadable),
         tuple(path for path in changed if not SETTINGS[path].reloadable),

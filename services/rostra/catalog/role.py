@@ -41,6 +41,7 @@ from rostra.catalog.backup.first_restore import FirstBackup, FirstRestore
 from rostra.catalog.backup.servicer import SnapshotServicer
 from rostra.catalog.cluster.admitted import is_admitted_server, matches_records
 from rostra.catalog.cluster.autopilot import Autopilot
+from rostra.catalog.cluster.former_default import require_current_servers
 from rostra.catalog.cluster.leader_loop import LeaderLoop
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.cluster.missing_nodes import MissingNodes
@@ -169,7 +170,7 @@ class CatalogSettings(Struct, frozen=True, kw_only=True):
     """None if this server makes no scheduled backups."""
     seal_to: str = ""
     """The public key to which backups are encrypted (``backup.seal_to``). It also applies to backups that are saved manually."""
-    validates_key_names: bool = False
+    validates_key_names: bool = True
     value_bytes: Callable[[], int] = lambda: SMALL_VALUE_BYTES
     """Returns the maximum size of a KV value that this server proposes."""
     node_enforces: bool = False
@@ -460,6 +461,10 @@ class CatalogRole:
                     tasks.create_task(self._back_up(), name="catalog: scheduled backups")
                     if self.access_leader is not None:
                         tasks.create_task(self.access_leader.run(), name="catalog: access control")
+                    if self._settings.access is not None and self._settings.access.has_default_policy:
+                        tasks.create_task(
+                            require_current_servers(self.members, lambda: self.driver.cluster_id), name="catalog: default policy"
+                        )
                     if self.member_sweep is not None:
                         tasks.create_task(self.member_sweep.run(), name="catalog: member sweep")
                     if self.admissions is not None:
@@ -615,7 +620,8 @@ class CatalogRole:
         """Raises an error if this server must not propose the command: for the size of a value, the name of a key, or a duplicate node
         ID."""
         check_value_sizes(command, self._settings.value_bytes(), self._identity.name)
-        check_new_names(command, self.driver.state.store.keys.get, refuses=self._settings.validates_key_names)
+        if self._settings.validates_key_names:
+            check_new_names(command, self.driver.state.store.keys.get)
         name, node_id = SENDER.get() or ((self._identity.name, self._identity.id) if author.kind is AuthorKind.AGENT else ("", ""))
         sender = Sender(name, node_id, is_sync=author.kind in (AuthorKind.AGENT, AuthorKind.LEADER))
         refuse_duplicate_id(command, sender, self.driver.state.store, self.members.named if self.members.is_current else None)

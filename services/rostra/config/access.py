@@ -4,7 +4,10 @@ Its settings also have old names. The new name wins if both are set, as in Consu
 """
 
 from ipaddress import ip_address
+from pathlib import Path
 
+from rostra.common.access.modes import CHOOSE_POLICY
+from rostra.common.files.earlier_data import has_earlier_data
 from rostra.config.keys import SETTINGS
 from rostra.config.merged import Merged
 from rostra.config.raw_values import Diagnostics
@@ -36,6 +39,29 @@ def resolve_access(merged: Merged, diagnostics: Diagnostics) -> None:
         )
 
 
+def resolve_default_policy(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) -> bool:
+    """Returns whether ACLs are on and no source has chosen the default policy. That is a problem for a catalog whose data may come from a
+    cluster that allowed by default. Must run after ``resolve_access``."""
+    values = merged.values
+    if not values["acl.enabled"] or merged.origins["acl.default_policy"] != "default" or diagnostics.is_partial or diagnostics.bad_paths:
+        return False
+    if "catalog" in values["roles"] and not is_dev and (reason := _sign_of_earlier_cluster(merged)):
+        diagnostics.problem("acl.default_policy", f"it is not set, and {reason}: {CHOOSE_POLICY}")
+    else:
+        diagnostics.note(f"acl.default_policy is deny. The servers of an existing cluster start only after you {CHOOSE_POLICY}.")
+    return True
+
+
+def _sign_of_earlier_cluster(merged: Merged) -> str:
+    values = merged.values
+    if values["raft_first_index"] > 1 or values["etcd.first_index"] > 1:
+        return "this server continues an earlier cluster"
+    if not values["data_dir"]:
+        is_on_etcd = values["consensus_engine"] == "etcd"  # otherwise, the missing directory is the problem
+        return "without a data directory, this server cannot tell whether its cluster is new" if is_on_etcd else ""
+    return f"Consul or an earlier rostra has used {values['data_dir']}" if has_earlier_data(Path(values["data_dir"])) else ""
+
+
 def _apply_old_names(merged: Merged, diagnostics: Diagnostics) -> None:
     """Copies each value that is set only under an old name to the new name. Warns if both are set and differ."""
     set_paths = {path for path in merged.given if merged.values[path] != ""}
@@ -51,6 +77,7 @@ def _apply_old_names(merged: Merged, diagnostics: Diagnostics) -> None:
 
 def _warn_of_unused(merged: Merged, diagnostics: Diagnostics) -> None:
     """Warns about ACL settings that are set although access control is disabled."""
-    unused = [path for path, key in SETTINGS.items() if key.field.startswith("acl.") and merged.values[path] != key.default]
+    idle = {path: key.default for path, key in SETTINGS.items() if key.field.startswith("acl.")} | {"acl.default_policy": "allow"}
+    unused = [path for path, value in idle.items() if merged.origins[path] != "default" and merged.values[path] != value]
     if unused:
         diagnostics.ignore(merged.origins[unused[0]], f"{', '.join(unused)}: ignored, because acl.enabled is not true")

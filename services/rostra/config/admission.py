@@ -171,7 +171,7 @@ def _fixed_settings(credentials: NodeCredentials | None, invite: Invite | None, 
 
 def _admitted_defaults(credentials: NodeCredentials | None, directory: AdmissionDirectory, *, is_server: bool) -> dict[str, Value]:
     """Returns the defaults of an admitted node."""
-    implied: dict[str, Value] = {"acl.default_policy": "deny", "datacenter": "dc1"}
+    implied: dict[str, Value] = {"acl.default_policy": "deny", "datacenter": "dc1"}  # a secure cluster has never allowed by default
     if is_server:
         implied["backup.to"] = str(directory.data / "backups")
     if credentials is not None:

@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from rostra.config.access import resolve_access
+from rostra.config.access import resolve_access, resolve_default_policy
 from rostra.config.addresses.machine import Machine, this_machine
 from rostra.config.admission import resolve_admission, resolve_credential_lifetime, resolve_issuing
 from rostra.config.audit import resolve_audit
@@ -25,8 +25,9 @@ from rostra.config.keys import FLAGS, SETTINGS
 from rostra.config.layouts.dev_node import resolve_dev_node
 from rostra.config.layouts.node_key import resolve_node_key
 from rostra.config.layouts.shared import imply_server, resolve_shared
+from rostra.config.lone_server import guard_tokens, keep_on_loopback
 from rostra.config.merged import Merged, merge
-from rostra.config.network import resolve_addresses
+from rostra.config.network import fill_templates, resolve_addresses
 from rostra.config.public_grpc import resolve_public_grpc
 from rostra.config.raw_values import Diagnostics
 from rostra.config.repeated_ids import resolve_repeated_ids
@@ -49,6 +50,7 @@ from rostra.config.rules import (
     resolve_watches,
 )
 from rostra.config.settings import Settings
+from rostra.config.strict_defaults import note_strict_defaults
 from rostra.config.tls import RENEWS_ITSELF, check_grpc_protocol, renewed_sections, resolve_tls, warn_of_plaintext
 from rostra.config.values import ALL_ROLES, from_text, shown
 from rostra.errors import ConfigError
@@ -66,6 +68,8 @@ class Loaded(msgspec.Struct, frozen=True):
     origins: Mapping[str, str]
     given: frozenset[str]
     """Paths that a source has set. The other values are defaults or derived."""
+    notes: tuple[str, ...] = ()
+    """The defaults in effect that are stricter than Consul's."""
 
 
 class Review(msgspec.Struct, frozen=True):
@@ -81,6 +85,8 @@ class Review(msgspec.Struct, frozen=True):
     """The effective values by path. A setting with a problem has its default."""
     given: frozenset[str]
     """The paths that a file, variable or flag sets."""
+    notes: tuple[str, ...]
+    """The defaults in effect that are stricter than Consul's."""
 
     def require(self) -> Loaded:
         """Returns the loaded configuration. Raises ``ConfigError`` if there are problems."""
@@ -123,11 +129,11 @@ class Sources:
         except ConfigError:  # a rule has reported a problem after which the other rules cannot run
             extra = {}
         warnings, no_effect = tuple(diagnostics.warnings), tuple(diagnostics.no_effect)
-        given = frozenset(merged.given)
+        given, notes = frozenset(merged.given), tuple(diagnostics.notes)
         if diagnostics.problems:
-            return Review(None, (*diagnostics.problems, *diagnostics.unread), warnings, no_effect, merged.values, given)
-        settings = msgspec.convert(_nested(merged, extra), Settings)
-        return Review(Loaded(settings, warnings, merged.values, merged.origins, given), (), warnings, no_effect, merged.values, given)
+            return Review(None, (*diagnostics.problems, *diagnostics.unread), warnings, no_effect, merged.values, given, notes)
+        loaded = Loaded(msgspec.convert(_nested(merged, extra), Settings), warnings, merged.values, merged.origins, given, notes)
+        return Review(loaded, (), warnings, no_effect, merged.values, given, notes)
 
 
 def source_files(argv: Sequence[str], environ: Mapping[str, str]) -> list[Path]:
@@ -186,6 +192,8 @@ def _apply_rules(merged: Merged, role: str | None, machine: Machine, diagnostics
     check_telemetry(merged, diagnostics)
     resolve_http_timeouts(merged)
     resolve_console(merged, diagnostics)
+    fill_templates(merged, machine, diagnostics)
+    keep_on_loopback(merged, diagnostics, voters_expected=voters_expected, spans_hosts=spans_hosts)
     tagged = resolve_addresses(merged, machine, diagnostics, spans_hosts=spans_hosts)
     resolve_replica_address(merged, machine)
     renews_itself = RENEWS_ITSELF in admitted.extra
@@ -193,6 +201,9 @@ def _apply_rules(merged: Merged, role: str | None, machine: Machine, diagnostics
     public_grpc = resolve_public_grpc(merged, diagnostics)
     check_grpc_protocol(merged, diagnostics)
     resolve_access(merged, diagnostics)
+    has_default_policy = resolve_default_policy(merged, diagnostics, is_dev=is_dev)
+    stays_alone = guard_tokens(merged, diagnostics, voters_expected=voters_expected)
+    note_strict_defaults(merged, diagnostics)
     resolve_credential_lifetime(merged, diagnostics)
     warn_of_plaintext(merged, diagnostics)
     resolve_repeated_ids(merged, diagnostics)
@@ -202,6 +213,9 @@ def _apply_rules(merged: Merged, role: str | None, machine: Machine, diagnostics
         "dev": is_dev,
         "ports.unasked": _optional_ports(merged, role),
         "server.voters_expected": voters_expected,
+        "server.stays_alone": stays_alone,
+        "acl.has_default_policy": has_default_policy,
+        "addresses.binds_like_node": "gossip" not in merged.values["roles"] and merged.given.isdisjoint(("bind_addr", "advertise_addr")),
         "server.heartbeat_timeout_s": heartbeat * multiplier,
         "server.election_timeout_s": election * multiplier,
         "roles.catalog_by_gossip": by_gossip,

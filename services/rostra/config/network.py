@@ -51,8 +51,8 @@ _FIRST_ADDRESSES = 256
 
 def resolve_addresses(merged: Merged, machine: Machine, diagnostics: Diagnostics, *, spans_hosts: bool = False) -> dict[str, str]:
     """Applies all rules for addresses, in the order in which they depend on each other. Returns the advertised addresses that are set for
-    one IP version, by tags such as ``lan_ipv4``. ``spans_hosts`` is whether each role of the node runs on its own host."""
-    _fill_templates(merged, machine, diagnostics)
+    one IP version, by tags such as ``lan_ipv4``. ``spans_hosts`` is whether each role of the node runs on its own host. Must run after
+    ``fill_templates``."""
     values = merged.values
     needs_bind = "consensus" in values["roles"] or ("gossip" in values["roles"] and not values["serf_lan"])
     if needs_bind and not values["bind_addr"]:
@@ -93,14 +93,17 @@ def host_for_agents(bind: str, settings: Settings, identity: Identity) -> str:
     """Returns the address on which a port for other agents listens.
 
     ``0.0.0.0`` becomes ``::``, which covers both IP versions for these ports, only if the node advertises an IPv6 address. ``identity`` may
-    come from gossip in another process.
+    come from gossip in another process. If that node is on a loopback address, so is this port, unless the process has its own address.
     """
     own = settings.addresses
+    if own.binds_like_node and not own.advertise and identity.address and ip_address(identity.address).is_loopback:
+        return identity.address
     advertised = (identity.address, identity.wan_address, own.advertise, own.advertise_wan, *own.tagged.values())
     return ALL_IPV6 if bind == ALL_IPV4 and any(":" in address for address in advertised) and has_ipv6() else bind
 
 
-def _fill_templates(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> None:
+def fill_templates(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> None:
+    """Replaces each address template with its addresses."""
     for path, key in SETTINGS.items():
         if key.kind not in (Kind.ADDRESS, Kind.ADDRESSES, Kind.HOSTS):
             continue

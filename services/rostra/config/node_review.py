@@ -41,7 +41,7 @@ def load_node(sources: Sources, *, as_services: bool = False, machine: Machine |
         check_ports(Merged(dict(combined.values), dict(combined.origins), set(combined.given)), conflicts)
         if conflicts.problems:
             raise ConfigError(conflicts.problems)
-    return replace(agent.loaded or combined, warnings=combined.warnings)
+    return replace(agent.loaded or combined, warnings=combined.warnings, notes=combined.notes)
 
 
 def _problems(reviews: Mapping[str, Review]) -> list[str]:
@@ -60,6 +60,7 @@ def _combined(services: Sequence[Loaded]) -> Loaded:
     return replace(
         first,
         warnings=_unique(each.warnings for each in services),
+        notes=_unique(each.notes for each in services),
         values={path: each.values[path] for path, each in holders.items()} | {"roles": _unique(each.values["roles"] for each in services)},
         origins={path: each.origins[path] for path, each in holders.items()} | {"roles": "separate services"},
     )

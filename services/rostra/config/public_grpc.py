@@ -1,6 +1,6 @@
-"""Restricts the public gRPC port to be no more open than the HTTP API, if no setting mentions that port (docs/design/configuration.md).
+"""Restricts the public gRPC port to be no more open than the HTTP API, unless it has its own address (docs/design/configuration.md).
 
-Consul opens its gRPC port only on request. So a file that was written for Consul restricts HTTP, but has no reason to mention gRPC.
+Consul's gRPC port serves Envoy, but not the whole API. So a file that was written for Consul restricts only HTTP.
 
 ``Merged`` holds the merged settings by path: ``given`` has the paths that a file, variable or flag has set, and ``derive`` sets a computed
 value. ``Diagnostics`` collects warnings, and *problems*, which prevent the start.
@@ -17,29 +17,23 @@ from rostra.config.merged import Merged
 from rostra.config.raw_values import Diagnostics
 
 ORIGIN: Final = "follows the HTTP API"
+ADVICE: Final = "to serve gRPC more widely than HTTP, set addresses.grpc"
 REQUEST_RULES: Final = ("http_config.allow_write_http_from", "http_config.block_endpoints")
 
 
 def resolve_public_grpc(merged: Merged, diagnostics: Diagnostics) -> dict[str, Value]:
     """Narrows the addresses and TLS of the port, or closes it. Returns the values of ``Settings.public_grpc``. Must run after
     ``resolve_tls``."""
-    follows = "gateway" in merged.values["roles"] and not _is_mentioned(merged)
+    values, has_gateway = merged.values, "gateway" in merged.values["roles"]
+    follows = has_gateway and "addresses.grpc" not in merged.given and values["ports.grpc"] > 0
     effects, refuses_ipv4 = _restrict_like_http(merged) if follows and not diagnostics.problems else ([], False)
     note = ""
     if effects:
-        port = merged.values["ports.grpc"]
-        advice = f"set ports.grpc = {port} to configure it separately" if port > 0 else "set ports.grpc to open it"
-        note = f"the gRPC port is not configured, so it inherits the restrictions of the HTTP API: it {', and '.join(effects)}; {advice}"
-        diagnostics.warn("ports.grpc", note)
-    return {"public_grpc.follows_http": follows, "public_grpc.refuses_ipv4": refuses_ipv4, "public_grpc.note": note}
-
-
-def _is_mentioned(merged: Merged) -> bool:
-    """Whether the configuration sets up the gRPC port itself. Without a certificate, the other keys of ``tls.grpc`` do not count. Neither
-    do the keys of Consul's port ``grpc_tls``."""
-    if not merged.given.isdisjoint(("ports.grpc", "addresses.grpc", "tls.grpc.cert_file")):
-        return True
-    return bool(merged.values["tls.grpc.cert_file"]) and any(path.startswith("tls.grpc.") for path in merged.given)
+        note = f"the gRPC port inherits the restrictions of the HTTP API: it {', and '.join(effects)}; {ADVICE}"
+        diagnostics.warn("addresses.grpc", note)
+    if has_gateway and values["ports.grpc"] > 0 and (rules := [path for path in REQUEST_RULES if values[path]]):
+        diagnostics.note(f"The gRPC port enforces {' and '.join(rules)} too.")
+    return {"public_grpc.refuses_ipv4": refuses_ipv4, "public_grpc.note": note}
 
 
 def _restrict_like_http(merged: Merged) -> tuple[list[str], bool]:
@@ -70,7 +64,6 @@ def _restrict_like_http(merged: Merged) -> tuple[list[str], bool]:
     refuses_ipv4 = ALL_IPV6 in addresses and ALL_IPV4 not in permitted
     if refuses_ipv4:
         effects.append("rejects IPv4 requests from other machines")
-    effects += [f"enforces {path}" for path in REQUEST_RULES if values[path]]
     return effects, refuses_ipv4
 
 

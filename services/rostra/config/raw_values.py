@@ -25,6 +25,8 @@ class Diagnostics(Struct):
     warnings: list[str] = field(default_factory=list)
     no_effect: list[str] = field(default_factory=list)
     """The warnings that say that a setting has no effect."""
+    notes: list[str] = field(default_factory=list)
+    """The defaults in effect that are stricter than Consul's, each with the way to change it. An agent does not log them."""
     bad_paths: set[str] = field(default_factory=set)
     """Paths of settings with an invalid value. They must not be reported as missing too."""
     is_partial: bool = False
@@ -51,6 +53,9 @@ class Diagnostics(Struct):
         self.warn(origin, message)
         if (line := f"{origin}: {message}") not in self.no_effect:
             self.no_effect.append(line)
+
+    def note(self, text: str) -> None:
+        self.notes.append(text)
 
     def skip_file(self, origin: str, message: str) -> None:
         """Warns of a file that is not read. The warning is also printed with the problems."""

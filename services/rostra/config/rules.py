@@ -138,7 +138,7 @@ def resolve_server(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool, ex
     for path in ("bootstrap", "bootstrap_expect"):
         if values[path] and not is_server:
             diagnostics.problem(merged.origin(path), f"{path} is only valid on servers: add -server")
-    if not values[path := "disable_kv_key_validation"] and not is_server and not {"consensus", "catalog"} & set(values["roles"]):
+    if values[path := "disable_kv_key_validation"] and not is_server and not {"consensus", "catalog"} & set(values["roles"]):
         diagnostics.warn(merged.origin(path), f"{path} has no effect in this process: set it on the servers, which validate all key names")
     if values["bootstrap"] and expected > 1:
         diagnostics.problem(merged.origin("bootstrap"), f"bootstrap conflicts with bootstrap_expect = {expected}: remove one of them")

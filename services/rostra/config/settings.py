@@ -40,6 +40,8 @@ class Addresses(Group, frozen=True):
     empty only if gossip runs in another process."""
 
     bind: str
+    binds_like_node: bool
+    """Whether this process has neither gossip nor an address of its own, so that ``bind`` is only a default."""
     advertise: str
     advertise_wan: str
     tagged: dict[str, str]
@@ -76,13 +78,11 @@ class Ports(Group, frozen=True):
 
 
 class PublicGrpc(Group, frozen=True):
-    """The public gRPC port, and the restrictions that it inherits from the HTTP API if no setting mentions it. ``Addresses``, ``Ports`` and
-    ``Tls`` have the rest."""
+    """The public gRPC port, and the restrictions that it inherits from the HTTP API. ``Addresses``, ``Ports`` and ``Tls`` have the
+    rest."""
 
     keepalive_interval_s: float
     keepalive_timeout_s: float
-    follows_http: bool
-    """Whether ``block_endpoints`` and ``allow_write_http_from`` apply to it."""
     refuses_ipv4: bool
     """Whether the port must refuse IPv4 calls from other machines. This is needed because gRPC listens on both IP versions at the address
     ``::``."""
@@ -119,6 +119,8 @@ class Server(Group, frozen=True):
     bootstrap_expect: int
     voters_expected: int
     """How many servers the first election waits for. With 1, this server elects itself; with 0, it joins an existing cluster."""
+    stays_alone: bool
+    """Whether gossip refuses other servers, because it cannot authenticate them (``rostra.config.lone_server``)."""
     data_dir: str
     """Empty if nothing is stored."""
     raft_multiplier: int
@@ -476,7 +478,9 @@ class Acl(Group, frozen=True):
     tokens: AclTokens
     token_replication: bool = False
     """Whether a secondary datacenter has copies of the primary one's tokens."""
-    require_https_for_jwks: bool = False
+    has_default_policy: bool = False
+    """Whether no source has chosen ``default_policy``."""
+    require_https_for_jwks: bool = True
     """Whether the keys of auth methods must not be fetched by plain HTTP from other machines."""
 
 

@@ -30,6 +30,9 @@ VERIFY_KEYS: Final = ("verify_incoming", "verify_outgoing", "verify_server_hostn
 LEGACY_VERSIONS: Final = {"tls10": "tlsv1_0", "tls11": "tlsv1_1", "tls12": "tlsv1_2", "tls13": "tlsv1_3"}
 INTERNAL_RPC: Final = "internal_rpc"
 RENEWS_ITSELF: Final = f"tls.{INTERNAL_RPC}.renews_itself"
+VERIFIES_NAMES: Final = f"tls.{INTERNAL_RPC}.verify_server_hostname"
+WITH_AUTHORITY: Final = "CA configured"
+"""The origin of values that follow from a CA."""
 
 
 def resolve_tls(merged: Merged, diagnostics: Diagnostics, *, renews_itself: bool) -> None:
@@ -47,6 +50,7 @@ def resolve_tls(merged: Merged, diagnostics: Diagnostics, *, renews_itself: bool
     # If one of these settings is invalid, its error message already says what is missing.
     if diagnostics.bad_paths.isdisjoint(("auto_encrypt.tls", "auto_config.enabled")):
         _resolve_agents(merged, diagnostics)
+    _verify_names_by_default(merged, diagnostics)
     _resolve_older_keys(merged, diagnostics)
     for section in ("https", "grpc"):
         _check_clients(merged, section, diagnostics)
@@ -138,7 +142,7 @@ def _resolve_agents(merged: Merged, diagnostics: Diagnostics) -> None:
         merged.derive("tls.internal_rpc.verify_incoming", False, "no listener for other agents")
         # so that the printed configuration has the same effect when it is loaded again
         if not _source(merged, INTERNAL_RPC, "verify_outgoing").startswith("tls."):
-            merged.derive("tls.internal_rpc.verify_outgoing", True, "CA configured")
+            merged.derive("tls.internal_rpc.verify_outgoing", True, WITH_AUTHORITY)
             merged.given.add("tls.internal_rpc.verify_outgoing")
     elif has_authority and has_certificate:
         if not _source(merged, INTERNAL_RPC, "verify_incoming"):
@@ -155,10 +159,20 @@ def _resolve_agents(merged: Merged, diagnostics: Diagnostics) -> None:
             )
         _clear(merged, INTERNAL_RPC, FILES, "incomplete" if files else "default")
         values["tls.internal_rpc.verify_incoming"] = False
-    if values["tls.internal_rpc.verify_server_hostname"] and not values["datacenter"]:
+    if values[VERIFIES_NAMES] and not values["datacenter"]:
         diagnostics.problem(
             "-datacenter", "verify_server_hostname verifies names that contain the datacenter: set the datacenter for this process too"
         )
+
+
+def _verify_names_by_default(merged: Merged, diagnostics: Diagnostics) -> None:
+    if merged.values[VERIFIES_NAMES] is not None:
+        return
+    if not _has_authority(merged, INTERNAL_RPC):
+        merged.derive(VERIFIES_NAMES, False, "default")
+        return
+    merged.derive(VERIFIES_NAMES, True, WITH_AUTHORITY)
+    diagnostics.note("Servers need a certificate for server.DATACENTER.DOMAIN. To accept any name, set verify_server_hostname = false.")
 
 
 def _resolve_older_keys(merged: Merged, diagnostics: Diagnostics) -> None:

@@ -41,7 +41,7 @@ def test_a_cluster_is_closed_and_survives_new_addresses(name: str) -> None:
         eventually(lambda: servers_in_dns(machine) == servers_of(before), LIMIT_S, "DNS has the servers")
         for each in agents(machine):
             files = machine.podman("exec", each["Id"], "find", "/secrets", "-type", "f")
-            expected = ["clients/invite"] if "client" in each["Name"] else ["config/server.hcl", "servers/cluster.json"]
+            expected = ["clients/invite"] if "client" in each["Name"] else ["servers/cluster.json"]
             assert sorted(files.split()) == [f"/secrets/{path}" for path in expected]
         assert "disable_kv_key_validation" in curl(machine, "/v1/kv/x/../y", "--path-as-is", "-XPUT", "-d1", token=token)
 

@@ -113,8 +113,7 @@ def test_the_same_values_give_the_same_objects() -> None:
     """Argo CD renders without a cluster, and again at each poll. That counts as an install, even if it is an upgrade."""
     unsteady = re.compile(r"\{\{[^}]*\b(lookup|rand[A-Z]\w+|uuidv4|now|gen[A-Z]\w+)\b")
     found = [each[0] for file in (CHART / "templates").iterdir() for each in unsteady.finditer(file.read_text())]
-    assert sorted(each.split()[1] for each in found) == ["$installed", "$isNew", "$running"]
-    assert "disable_kv_key_validation" not in json.dumps(rendered())
+    assert sorted(each.split()[1] for each in found) == ["$running"]
     assert rendered() == rendered("--set", "servers.leaveOnScaleDown=true")
 
 
@@ -366,11 +365,10 @@ def test_an_upgrade_from_an_older_chart_keeps_its_values_and_takes_new_ones(api_
     assert objects_in(helm("get", "manifest", "rostra", *at).stdout) == rendered("-n", namespace, labels, REPLICAS)
 
 
-def test_a_new_installation_validates_key_names_and_its_upgrades_keep_that(api_server):
+def test_installing_and_upgrading_need_no_permission_to_list(api_server):
     """The installer may list only Secrets, in which Helm stores releases."""
-    namespace = "chart-key-names"
+    namespace = "chart-few-rights"
     api_server.create("/api/v1/namespaces", namespace)
-    api_server.create(f"/api/v1/namespaces/{namespace}/configmaps", "kube-root-ca.crt")  # no controller runs here
     rbac = f"/apis/rbac.authorization.k8s.io/v1/namespaces/{namespace}"
     rules = [
         {"apiGroups": ["*"], "resources": ["*"], "verbs": ["get", "create", "update", "patch"]},
@@ -385,8 +383,7 @@ def test_a_new_installation_validates_key_names_and_its_upgrades_keep_that(api_s
     for command in ("install", "upgrade"):
         done = helm(command, "rostra", str(CHART), *at)
         assert done.returncode == 0, done.stderr
-        files = objects_in(helm("get", "manifest", "rostra", *at).stdout)["ConfigMap/rostra-server"]["data"]
-        assert json.loads(files["1-chart.json"])["disable_kv_key_validation"] is False
+        assert "ConfigMap/rostra-server" in objects_in(helm("get", "manifest", "rostra", *at).stdout)
 
 
 def test_the_chart_is_a_dependency_with_a_condition(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""Port 8502: as open as the HTTP API if no setting mentions it, its streams and the default token, and its services on a client agent."""
+"""Port 8502: as open as the HTTP API, its streams and the default token, and its services on a client agent."""
 
 import json
 import socket
@@ -88,13 +88,15 @@ def write(key: bytes) -> tuple[Any, ...]:
 
 def test_the_port_listens_only_where_http_does_and_the_agent_says_so(tmp_path: Path) -> None:
     flags = (f"-client={HERE} {ELSEWHERE}", f'-hcl=addresses {{ http = "{HERE}" }}')
-    said = f"it listens only on {HERE}; set ports.grpc = 8502"
+    said = f"it listens only on {HERE}; to serve gRPC more widely than HTTP, set addresses.grpc"
     with unmentioned(tmp_path, *flags) as node:
         assert (listens(HERE), listens(ELSEWHERE)) == (True, False)
         node.only.wait_for_line(f"WARN.*{said}")
         node.only.wait_for_line(f"==> Note: .*{said}")
         assert said in node.program.run(tmp_path, "validate", "--", "-dev", *flags).stderr
     with unmentioned(tmp_path, *flags, "-grpc-port=8502"):
+        assert (listens(HERE), listens(ELSEWHERE)) == (True, False)
+    with unmentioned(tmp_path, *flags, f'-hcl=addresses {{ grpc = "{HERE} {ELSEWHERE}" }}'):
         assert (listens(HERE), listens(ELSEWHERE)) == (True, True)
     with unmentioned(tmp_path, "-http-port=-1"):
         assert not listens(HERE)
@@ -118,7 +120,7 @@ def test_writers_and_blocked_endpoints_are_those_of_http(tmp_path: Path, is_spli
         assert [node.api.get(f"/v1/kv-history/{key}").status_code for key in ("a", "secret/a")] == [200, 403]
         assert error_of(lambda: keys.ListKeyVersions(keys_pb2.ListKeyVersionsRequest(key=b"secret/a"), timeout=LIMIT_S))[0] is DENIED
         code, text = error_of(lambda: keys.PutKey(keys_pb2.PutKeyRequest(key=b"a"), timeout=LIMIT_S))
-        assert (code, "allow_write_http_from" in text, "ports.grpc" in text) == (DENIED, True, True)
+        assert (code, "allow_write_http_from" in text) == (DENIED, True)
         with kept_open(streams.Write, *write(b"a")) as call:
             assert error_of(lambda: list(call))[0] is DENIED
         assert node.api.get("/v1/kv/a").status_code == 404

@@ -92,7 +92,7 @@ def test_with_the_log_on_etcd_servers_have_tickets_too(tmp_path: Path) -> None:
 
 
 def test_where_names_are_not_checked_a_certificate_proves_nothing_and_tickets_decide(tmp_path: Path, pki: Pki) -> None:
-    flags = [ACL, tls_flag(made(pki, "client"), "")]
+    flags = [ACL, tls_flag(made(pki, "client"), "verify_server_hostname = false")]
     with started(servers_in(tmp_path, 2, flags, first_host=21, network=NETWORK)) as servers:
         assert_closed_and_working(servers, certificate=made(pki, "server"))
 

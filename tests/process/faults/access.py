@@ -4,6 +4,7 @@ import uuid
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from ..harness.defaults import GOSSIP_KEY
 from ..harness.http import Json
 
 PRIMARY: Final = "dc1"
@@ -44,7 +45,7 @@ def settings_of(node: str, *, is_far: bool) -> str:
     owners |= {"replication": REPLICATION} if is_far else {"initial_management": "operator"}
     tokens = " ".join(f'{use} = "{secret_of(owner)}"' for use, owner in owners.items())
     policies = 'default_policy = "deny" down_policy = "extend-cache" enable_token_replication = true'
-    return f'primary_datacenter = "{PRIMARY}" acl {{ enabled = true {policies} tokens {{ {tokens} }} }}'
+    return f'encrypt = "{GOSSIP_KEY}" primary_datacenter = "{PRIMARY}" acl {{ enabled = true {policies} tokens {{ {tokens} }} }}'
 
 
 REPLICA_SETTINGS: Final = (

@@ -30,11 +30,11 @@ def agent(tmp_path_factory):
     """Validates names, and has one from before that."""
     agent = durable_agent(tmp_path_factory.mktemp("names"))
     try:
+        agent.commands["agent"].append("-hcl=disable_kv_key_validation = true")
         agent.start()
         assert send(agent, "PUT", f"/v1/kv/{OLD}", "1") == send(agent, "PUT", "/v1/kv/secret/x", "1") == (200, "true")
-        agent.only.wait_for_line(r"a new key has a \.\. segment.*app/\.\./old")
         agent.kill()
-        agent.commands["agent"].append('-hcl=disable_kv_key_validation = false http_config { block_endpoints = ["/v1/kv/secret"] }')
+        agent.commands["agent"][-1] = '-hcl=http_config { block_endpoints = ["/v1/kv/secret"] }'
         agent.start()
         yield agent
     finally:

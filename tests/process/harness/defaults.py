@@ -3,6 +3,8 @@
 SOON_S = 60.0
 """The time limit for a start, a stop, a command or a condition. It only ends a hang."""
 
+GOSSIP_KEY = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
+"""Servers with ACLs need a key unless they are on loopback."""
 STABLE_LEADER = "-hcl=performance { raft_multiplier = 3 }"
 """The default of all test servers: a leader survives a stall of 1.5 s, and an election still ends within the hold time."""
 QUICK_ELECTIONS = "-hcl=performance { raft_multiplier = 1 }"

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from ..deploy.previous import LAST, commit_of, prepared_version
 from ..harness import etcd
+from ..harness.defaults import GOSSIP_KEY
 from ..harness.hints import saved_reads_at
 from ..harness.program import prepared_rostra
 from ..harness.register import clients, transaction
@@ -35,7 +36,7 @@ class Operations:
         self.has_acls = "acl" in mode
         if self.has_acls:
             self.token = str(uuid.uuid4())
-            settings |= {"ROSTRA_ACL_ENABLED": "true", "ROSTRA_ACL_DEFAULT_POLICY": "deny"}
+            settings |= {"ROSTRA_ACL_ENABLED": "true", "ROSTRA_ENCRYPT": GOSSIP_KEY, "ROSTRA_ACL_DEFAULT_POLICY": "deny"}
             settings |= {"ROSTRA_ACL_TOKENS_AGENT": self.token, "ROSTRA_ACL_TOKENS_DNS": self.token}
         if "etcd" in mode:
             etcd.NETWORK = OUTSIDE.removesuffix(".1")

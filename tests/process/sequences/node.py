@@ -10,6 +10,7 @@ from pathlib import Path
 from tests.support.waiting import Stopwatch
 
 from ..harness import etcd
+from ..harness.defaults import GOSSIP_KEY
 from ..harness.program import prepared_rostra
 from ..operations.containers import OUTSIDE, Container, Names, Network, new_volume
 from .plan import NODE, Access, Action, Local, State, Step
@@ -166,7 +167,7 @@ class Node:
         if self.layout.access is Access.OPEN:
             return {}
         tokens = {f"ROSTRA_ACL_TOKENS_{slot}": self.admin_token for slot in ("INITIAL_MANAGEMENT", "AGENT")}
-        return {"ROSTRA_ACL_ENABLED": "true", "ROSTRA_ACL_DEFAULT_POLICY": "deny", **tokens}
+        return {"ROSTRA_ACL_ENABLED": "true", "ROSTRA_ENCRYPT": GOSSIP_KEY, "ROSTRA_ACL_DEFAULT_POLICY": "deny", **tokens}
 
     def _create_secrets(self):
         run, logs = prepared_rostra().run, self._engine.logs

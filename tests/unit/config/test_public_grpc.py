@@ -6,7 +6,6 @@ from ipaddress import ip_address
 
 import pytest
 
-from rostra.agent.reloading import changes
 from rostra.config import Loaded
 from rostra.config.effective import as_text
 
@@ -76,9 +75,9 @@ def test_no_address_of_a_network_is_new_or_beyond_those_of_http(loaded: Load) ->
 def test_the_port_stays_closed_if_it_cannot_be_as_strict(loaded: Load, settings: str, reason: str) -> None:
     found = load(loaded, settings)
     assert listens(found) == "closed"
-    (warning,) = (line for line in found.warnings if line.startswith("ports.grpc: "))
+    (warning,) = (line for line in found.warnings if line.startswith("addresses.grpc: "))
     assert reason in warning
-    assert warning.endswith("set ports.grpc to open it")
+    assert warning.endswith("set addresses.grpc")
 
 
 @pytest.mark.parametrize("verifies", ["true", "false"])
@@ -117,37 +116,27 @@ def test_beside_plain_http_the_addresses_of_https_count_if_the_port_is_as_strict
 
 @pytest.mark.ci
 @pytest.mark.parametrize(
-    ("settings", "is_mention"),
+    "settings",
     [
-        ("ports { grpc = 8502 }", True),
-        ('addresses { grpc = "0.0.0.0" }', True),
-        (f"tls {{ grpc {{ {FILES} }} }}", True),
-        ('tls { grpc { cert_file = "" } }', True),
-        (f"tls {{ defaults {{ {FILES} }} grpc {{ verify_incoming = false }} }}", True),
-        ("tls { grpc { verify_incoming = false } }", False),
-        (f"tls {{ defaults {{ {FILES} }} }}", False),
-        ('ports { grpc_tls = 8503 } addresses { grpc_tls = "0.0.0.0" }', False),
-        ('grpc_addr = "127.0.0.1:9000"', False),
+        "ports { grpc = 8502 }",
+        f"tls {{ grpc {{ {FILES} }} }}",
+        'tls { grpc { cert_file = "" } }',
+        f"tls {{ defaults {{ {FILES} }} grpc {{ verify_incoming = false }} }}",
+        'ports { grpc_tls = 8503 } addresses { grpc_tls = "0.0.0.0" }',
+        'grpc_addr = "127.0.0.1:9000"',
     ],
 )
-def test_a_port_that_is_mentioned_stays_as_configured(loaded: Load, settings: str, is_mention: bool) -> None:
-    found = load(loaded, LOCAL_HTTP, settings)
-    assert (listens(found), found.settings.public_grpc.follows_http) == (("0.0.0.0", False) if is_mention else ("127.0.0.1", True))
+def test_only_its_own_address_opens_the_port_more_widely_than_http(loaded: Load, settings: str) -> None:
+    assert listens(load(loaded, LOCAL_HTTP, settings)) == "127.0.0.1"
+    assert listens(load(loaded, LOCAL_HTTP, settings, 'addresses { grpc = "0.0.0.0" }')) == "0.0.0.0"
 
 
 def test_flags_and_variables_count_as_files_do(loaded: Load) -> None:
-    assert listens(loaded("-dev", "-http-port=-1")) == "closed"
+    assert listens(loaded("-dev", "-http-port=-1", "-grpc-port=8502")) == "closed"
     assert listens(loaded("-dev", "-client=0.0.0.0", env={"ROSTRA_ADDRESSES_HTTP": "127.0.0.1"})) == "127.0.0.1"
-    assert listens(loaded("-dev", "-http-port=-1", "-grpc-port=8502")) == "127.0.0.1"
-    assert listens(loaded("-dev", "-http-port=-1", env={"ROSTRA_PORTS_GRPC": "8502"})) == "127.0.0.1"
-    assert "enforces http_config.allow_write_http_from" in loaded("-dev", "-allow-write-http-from=10.0.0.0/8").settings.public_grpc.note
+    assert listens(loaded("-dev", "-http-port=-1", env={"ROSTRA_ADDRESSES_GRPC": "127.0.0.1"})) == "127.0.0.1"
 
 
 def test_nothing_is_said_if_nothing_differs_or_the_process_has_no_such_port(loaded: Load) -> None:
     assert loaded("-dev", "-client=0.0.0.0").settings.public_grpc.note == ""
     assert loaded("-data-dir=/data", "-http-port=-1", role="dns").warnings == ()
-
-
-def test_a_reload_names_a_new_mention_as_needing_a_restart(loaded: Load) -> None:
-    rule = "-allow-write-http-from=10.0.0.0/8"
-    assert changes(loaded("-dev", rule), loaded("-dev", rule, "-grpc-port=8502")).refused == ("ports.grpc",)

@@ -222,5 +222,5 @@ def test_consuls_name_sets_the_body_limit(loaded):
 
 @pytest.mark.parametrize("is_server", [False, True])
 def test_a_client_warns_that_only_servers_check_key_names(loaded, is_server):
-    found = loaded("-data-dir=/d", "-bind=127.0.0.1", "-hcl=disable_kv_key_validation=false", *["-server"] * is_server)
+    found = loaded("-data-dir=/d", "-bind=127.0.0.1", "-hcl=disable_kv_key_validation=true", *["-server"] * is_server)
     assert ("set it on the servers" in str(found.warnings)) != is_server

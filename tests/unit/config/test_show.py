@@ -76,8 +76,7 @@ def test_the_effective_configuration_as_json_gives_the_same_settings_again(
     )  # fmt: skip
     write("effective.json", as_json(first))
     ports = msgspec.structs.replace(first.settings.ports, unasked=())  # what is written down was chosen
-    grpc = msgspec.structs.replace(first.settings.public_grpc, follows_http=False)
-    assert loaded("-config-file=effective.json").settings == msgspec.structs.replace(first.settings, ports=ports, public_grpc=grpc)
+    assert loaded("-config-file=effective.json").settings == msgspec.structs.replace(first.settings, ports=ports)
 
 
 @pytest.mark.ci

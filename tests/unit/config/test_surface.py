@@ -132,6 +132,7 @@ SPECIAL: dict[str, Any] = {
     "advertise_addr_wan_ipv6": "fd00::1",
     "tls.internal_rpc.verify_incoming": False,
     "verify_incoming_rpc": False,
+    **dict.fromkeys((path for path in SETTINGS if path.endswith("verify_server_hostname")), False),
     "tls_min_version": "tls12",
     **{path: "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384" for path in SETTINGS if path.endswith("tls_cipher_suites")},
     "default_intention_policy": "deny",

@@ -202,12 +202,12 @@ def test_https_and_http_cannot_share_a_port(problems: Load) -> None:
         ("-init", False),
         ('-hcl=acl { enabled = true default_policy = "deny" }', False),
         ('-hcl=acl_datacenter = "dc1" acl_default_policy = "deny"', False),
-        ("-hcl=acl { enabled = true }", True),
+        ('-hcl=acl { enabled = true default_policy = "allow" }', True),
         ('-hcl=acl { enabled = true default_policy = "deny" report_only = true }', True),
     ],
 )
 def test_a_listener_that_needs_a_token_is_not_called_open(flag: str, is_open: bool, loaded: Load, tmp_path: Path) -> None:
-    warnings = loaded("-server", f"-data-dir={tmp_path}", "-client=0.0.0.0", flag).warnings
+    warnings = loaded("-server", f"-data-dir={tmp_path}", "-client=0.0.0.0", "-bind=127.0.0.1", flag).warnings
     (warning,) = (each for each in warnings if "the HTTP port at" in each)
     assert ("can read and write the catalog" in warning, "can obtain the tokens" in warning) == (is_open, not is_open)
 

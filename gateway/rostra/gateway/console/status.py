@@ -225,9 +225,8 @@ class StatusEndpoint(EndpointGroup):
         has_dns = settings.console.dns_port > 0 and (is_node or any("dns" in each.roles for each in self._backends.processes()))
         agent = await _own_token(callers, tokens.for_agent) if is_node else None
         dns = await _own_token(callers, tokens.for_dns) if has_dns else None
-        denies = settings.acl_default_policy == "deny"
         return verdicts.access_verdict(
-            settings.node_name, settings.datacenter, agent, dns, report_only=settings.acl_report_only, denies=denies
+            settings.node_name, settings.datacenter, agent, dns, report_only=settings.acl_report_only, denies=callers.denies_by_default
         )
 
     async def _check_disk(self, hidden: Sequence[str]) -> Verdict:

@@ -325,10 +325,12 @@ ACCESS_WITHOUT_BLOCK: Final = Verdict(
 )
 
 
-def access_verdict(node: str, datacenter: str, agent: OwnToken | None, dns: OwnToken | None, *, report_only: bool, denies: bool) -> Verdict:
+def access_verdict(
+    node: str, datacenter: str, agent: OwnToken | None, dns: OwnToken | None, *, report_only: bool, denies: bool | None
+) -> Verdict:
     """Returns the verdict on the agent's own tokens, for a node with access control. ``dns`` is None if the node has no DNS port. ``agent``
     is None at a *replica* (a DNS or gateway process without a node), which has no node to write. ``report_only`` is whether requests
-    without permission are only logged. ``denies`` is whether the default policy is ``deny``."""
+    without permission are only logged. ``denies`` is whether the servers' default policy is ``deny``, if that is known."""
     texts, steps = [], []
     if agent is not None and (agent.permissions is None or not agent.permissions.allows(Resource.NODE, Level.WRITE, node)):
         texts.append(f"{agent.describe_problem('agent', 'write this node')}, so the node cannot update its own entries.")
@@ -343,7 +345,8 @@ def access_verdict(node: str, datacenter: str, agent: OwnToken | None, dns: OwnT
         return Verdict(State.WARNING, text, " ".join([*steps, 'When "would be refused" no longer appears in any log, remove report_only.']))
     if texts:
         return Verdict(State.CRITICAL, " ".join(texts), " ".join(steps))
-    return Verdict(State.PASSING, f"Enabled, with default policy {'deny' if denies else 'allow'}. The node has the required permissions.")
+    policy = "" if denies is None else f", with default policy {'deny' if denies else 'allow'}"
+    return Verdict(State.PASSING, f"Enabled{policy}. The node has the required permissions.")
 
 
 def _finds_instances(permissions: Permissions | None) -> bool:

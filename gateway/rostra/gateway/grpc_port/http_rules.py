@@ -19,7 +19,7 @@ from rostra.errors import BadRequest, PermissionDenied, RostraError
 from rostra.gateway.grpc_port.http_counterparts import COUNTERPARTS, UNKNOWN
 from rostra.gateway.settings import GrpcSettings
 
-EXPLANATION: Final = "the gRPC port uses the access rules of the HTTP API unless ports.grpc is set"
+EXPLANATION: Final = "the gRPC port uses the access rules of the HTTP API"
 
 
 def with_http_rules(handlers: Handlers, settings: GrpcSettings) -> Handlers:

@@ -123,6 +123,7 @@ def _access_settings(process: ProcessContext) -> AccessSettings | None:
         reset_file=process.path / "acl-bootstrap-reset" if process.path is not None else None,
         initial_management=acl.tokens.initial_management,
         denies_by_default=acl.default_policy == "deny",
+        has_default_policy=acl.has_default_policy,
         report_only=acl.report_only,
         key_list_policy=acl.key_list_policy,
         require_https_for_jwks=acl.require_https_for_jwks,

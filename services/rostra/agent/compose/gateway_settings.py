@@ -1,6 +1,5 @@
 """Builds the settings objects of the gateway's HTTP and gRPC ports from the settings of the process. ``ports.unasked`` names the ports that
-have their default number; if such a port is taken, it opens once it is free. ``follows_http`` means that the HTTP access restrictions also
-apply to gRPC."""
+have their default number; if such a port is taken, it opens once it is free."""
 
 from typing import Final
 
@@ -26,9 +25,9 @@ def grpc_settings(settings: Settings) -> GrpcSettings:
         verifies_clients=settings.tls.grpc.is_on and settings.tls.grpc.verify_incoming,
         call_limit_s=call_limit_s(settings.server.rpc_hold_timeout_s),
         follows_views=roles.catalog_by_gossip or len(roles.catalog) > 1 or (settings.acl.enabled and not settings.acl.report_only),
-        block_endpoints=settings.http.blocked_paths if public.follows_http else (),
-        allow_write_from=settings.http.allow_write_http_from if public.follows_http else (),
-        refuses_ipv4=public.follows_http and public.refuses_ipv4,
+        block_endpoints=settings.http.blocked_paths,
+        allow_write_from=settings.http.allow_write_http_from,
+        refuses_ipv4=public.refuses_ipv4,
     )
 
 

@@ -30,7 +30,7 @@ from rostra.gossip.pool import PoolConfig
 from rostra.gossip.role import GossipRole
 from rostra.gossip.serf.members import RECONNECT_TIMEOUT_TAG
 from rostra.gossip.storage import PoolStorage
-from rostra.gossip.swim.admission import all_of, from_networks, named_by_datacenter, same_datacenter, servers_only, within
+from rostra.gossip.swim.admission import all_of, from_networks, named_by_datacenter, no_other_server, same_datacenter, servers_only, within
 from rostra.gossip.swim.timing import DEV, LAN, WAN, Timing
 from rostra.gossip.wire.keyring import decode_key
 from rostra.v1.gossip_pb2_grpc import add_GossipServiceServicer_to_server
@@ -68,9 +68,10 @@ def build(process: ProcessContext, first_tags: Mapping[str, Mapping[str, str]]) 
 def pool_configs(settings: Settings, identity: Identity, data: Path | None) -> list[PoolConfig]:
     """Returns the settings of each pool. ``data`` is the data directory, or None if nothing is stored."""
     lan = _lan(settings, identity, data)
-    if identity.server and settings.ports.serf_wan > 0:
-        return [lan, _wan(lan, settings, identity, data)]
-    return [lan]
+    pools = [lan, _wan(lan, settings, identity, data)] if identity.server and settings.ports.serf_wan > 0 else [lan]
+    if settings.server.stays_alone:
+        return [replace(pool, admit=all_of(pool.admit, no_other_server(identity.datacenter, SERVER_ROLE))) for pool in pools]
+    return pools
 
 
 def gossip_tags(settings: Settings, identity: Identity) -> dict[str, str]:

@@ -182,7 +182,7 @@ def _server_port(
             return await consensus.ticket_check.standing(context, needs_ticket=peer is Peer.AGENT)
         return PeerStatus.FOR_NOW if authorizer.may_change else PeerStatus.YES
 
-    if settings.acl.enabled and not names.can_authenticate:
+    if settings.acl.enabled and not names.can_authenticate and not settings.server.stays_alone:
         log.warning(
             "ACLs do not stop a process that joins gossip as a server, or that can read or redirect the traffic between servers: "
             "it can obtain all tokens and write to the Raft log",

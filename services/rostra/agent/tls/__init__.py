@@ -10,6 +10,7 @@
 ``channel``       a gRPC channel whose connection can be replaced
 ``peer_check``    diagnoses why a TLS connection fails
 ``peer_names``    determines from a caller's certificate whether it is a server
+``own_name``      checks that this process's certificate has the name that others expect
 ``authority``     creates CAs and certificates for ``rostra tls`` and for admission
 
 Only the agent uses this package. It passes the roles what they need: an ``ssl.SSLContext``, gRPC credentials, or a

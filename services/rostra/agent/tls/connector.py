@@ -50,6 +50,12 @@ class _Peer:
         self.check: asyncio.Task[None] | None = None
         self.channels: weakref.WeakSet[RenewableChannel] = weakref.WeakSet()
 
+    def expect(self, name: str) -> None:
+        if name != self.name:
+            self.name = name
+            for channel in tuple(self.channels):
+                channel.renew()
+
 
 class SecureConnector:
     """Opens channels to servers. Implements ``rostra.common.rpc.channels.Connector``.
@@ -62,6 +68,14 @@ class SecureConnector:
         self._names = names
         self._peers: dict[tuple[str, bool], _Peer] = {}
         certificates.when_changed.append(self._renew)
+
+    def expect(self, names: CertificateNames) -> None:
+        """Sets the names, once a process without a configured datacenter has learned it from its gossip."""
+        if names != self._names:
+            self._names = names
+            for (_, at_role_listener), peer in self._peers.items():
+                if not at_role_listener:
+                    peer.expect(names.server)
 
     def connect(self, target: str) -> aio.Channel:
         """Opens a channel to a server, without TLS if no CA is configured. If the server then requires TLS, that is logged."""
@@ -82,8 +96,7 @@ class SecureConnector:
         if target.startswith("unix:") or ":" not in target:
             return connect(target)
         peer = self._peers.setdefault((target, at_role_listener), _Peer(self._names.server))
-        allowed = (self._names.server, *((self._names.client,) if at_role_listener else ()))
-        channel = RenewableChannel(partial(self._open, target, peer), partial(self._start_check, target, peer, allowed))
+        channel = RenewableChannel(partial(self._open, target, peer), partial(self._start_check, target, peer, at_role_listener))
         peer.channels.add(channel)
         return channel
 
@@ -91,8 +104,9 @@ class SecureConnector:
         own = self._certificates.internal_rpc
         return connect(target) if own is None else connect(target, channel_credentials(own.material), peer.name)
 
-    def _start_check(self, target: str, peer: _Peer, allowed: Sequence[str]) -> None:
+    def _start_check(self, target: str, peer: _Peer, at_role_listener: bool) -> None:
         if peer.check is None or peer.check.done():
+            allowed = (self._names.server, *((self._names.client,) if at_role_listener else ()))
             peer.check = asyncio.get_running_loop().create_task(self._check(target, peer, allowed), name=f"check {target}")
 
     async def _check(self, target: str, peer: _Peer, allowed: Sequence[str]) -> None:
@@ -100,17 +114,15 @@ class SecureConnector:
             await _follow_name(host, peer)
         own = self._certificates.internal_rpc
         finding = await check_peer(target, own.material if own is not None else None)
-        is_checked = own is not None and own.settings.verify_server_hostname
+        is_checked = own is not None and own.settings.verify_server_hostname and any(allowed)
         name, reason = _evaluate(finding, allowed if is_checked else (peer.name, *finding.names))
         if reason and reason != peer.logged_reason:
             log.warning("failed to establish a TLS connection", extra={"to": target, "reason": reason})
         peer.logged_reason = reason
         for channel in peer.channels:
             channel.refusal = reason
-        if name and name != peer.name:
-            peer.name = name
-            for channel in tuple(peer.channels):
-                channel.renew()
+        if name:
+            peer.expect(name)
 
     def _renew(self) -> None:
         for peer in self._peers.values():

@@ -54,11 +54,13 @@ class AccessSettings(Struct, frozen=True, kw_only=True):
     """The secret of a management token that the leader creates. Empty for no such token."""
     denies_by_default: bool = True
     """Whether a request that no rule allows is denied."""
+    has_default_policy: bool = False
+    """Whether the operator has not chosen ``denies_by_default``."""
     report_only: bool = False
     """Whether requests that would be denied are only logged."""
     key_list_policy: bool = False
     """Whether listing keys needs a separate permission."""
-    require_https_for_jwks: bool = False
+    require_https_for_jwks: bool = True
     down_policy: str = "extend-cache"
     """Only displayed; it has no effect here."""
     replica: ReplicaSettings | None = None

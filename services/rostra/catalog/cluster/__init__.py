@@ -1,6 +1,7 @@
 """The leader's management of gossip members and servers.
 
 ``member_tracker``  the LAN members, as gossip reports them
+``former_default``  stops a new server that would change the default ACL policy of its cluster
 ``admitted``        checks members against the admission records of a secure cluster; pure
 ``reconcile``       compares members with the catalog, and returns the commands that correct it; pure
 ``leader_loop``     proposes these commands while this server is the leader

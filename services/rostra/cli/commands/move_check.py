@@ -63,6 +63,7 @@ def _lines(forecast: Forecast, *, is_clear: bool) -> Iterator[str]:
         "Lost or changed": forecast.lost,
         "Other datacenters, which must be migrated at the same time": sorted(forecast.other_datacenters),
         "No effect in rostra": forecast.no_effect,
+        "Stricter than Consul": forecast.stricter,
         "Warnings": forecast.warnings,
         "Not checked": forecast.not_checked,
         "To set": [f"{key} = {value}{FIRST_START_NOTES.get(key, '')}" for key, value in forecast.settings.items()],

@@ -10,6 +10,7 @@ from rostra.config.load import Sources
 from rostra.config.node_review import is_for_services, load_node
 from rostra.errors import BadRequest
 lazy from rostra.agent.tls.certificates import ProcessCertificates
+lazy from rostra.agent.tls.own_name import require_own_name
 
 
 def run(arguments: Sequence[str]) -> None:
@@ -37,7 +38,9 @@ def run(arguments: Sequence[str]) -> None:
     loaded = load_node(sources, as_services=options.services)
     agents = loaded.settings.tls.internal_rpc
     if loaded.settings.tls.is_on and (not agents.renews_itself or os.path.exists(agents.cert_file)):  # otherwise the first start creates it
-        for event, fields in ProcessCertificates(loaded.settings.tls).notes:
+        certificates = ProcessCertificates(loaded.settings.tls)
+        require_own_name(loaded, certificates, loaded.settings.identity.datacenter)
+        for event, fields in certificates.notes:
             print_error(f"warning: {event}: {', '.join(f'{name}: {value}' for name, value in fields.items())}")
     for warning in loaded.warnings:
         print_error(f"warning: {warning}")
@@ -45,6 +48,8 @@ def run(arguments: Sequence[str]) -> None:
         print_text(as_json(loaded))
     elif not options.quiet:
         print_text(as_text(loaded))
+        if loaded.notes:
+            print_text("".join(f"\n# {line}" for line in ("Stricter than Consul", *loaded.notes)) + "\n")
         print_line("\nConfiguration is valid!")
 
 

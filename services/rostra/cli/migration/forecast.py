@@ -38,13 +38,15 @@ class Forecast(Struct, rename="pascal"):
     """The findings, as readable lines without secrets.
 
     ``refused`` has what rostra would reject, and ``lost`` what would not be migrated; both need a decision before the migration.
-    ``no_effect`` has the settings that rostra ignores, and ``settings`` the recommended values.
+    ``no_effect`` has the settings that rostra ignores, ``stricter`` the defaults that are stricter than Consul's, and ``settings`` the
+    recommended values.
     """
 
     refused: list[str] = []
     lost: list[str] = []
     no_effect: list[str] = []
     warnings: list[str] = []
+    stricter: list[str] = []
     not_checked: list[str] = []
     settings: dict[str, int] = {}
     other_datacenters: set[str] = set()
@@ -57,6 +59,7 @@ class Forecast(Struct, rename="pascal"):
         self.refused += review.problems
         self.no_effect += review.no_effect
         self.warnings += [warning for warning in review.warnings if warning not in review.no_effect]
+        self.stricter += review.notes
         self.other_datacenters |= {values["primary_datacenter"].lower()} - {"", values["datacenter"]}
         if values["retry_join_wan"] or values["start_join_wan"]:
             self.warnings.append(

@@ -7,6 +7,9 @@ from typing import Final
 
 NODE_TAG: Final = "acls"
 """A gossip member has this tag, with the value 1, if the process with its gossip role enforces access control."""
+CHOOSE_POLICY: Final = (
+    'set acl { default_policy = "allow" } to keep serving requests that no rule covers, or acl { default_policy = "deny" } to refuse them'
+)
 
 
 class AccessMode(enum.Enum):

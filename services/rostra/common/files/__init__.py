@@ -4,4 +4,5 @@
 ``disk_threads``      threads for file I/O; ``write_behind`` queues the latest write of each file for them
 ``memory_files``      in-memory files for secrets
 ``shared_directory``  locates rostra's files in a data directory that Consul has used
+``earlier_data``      recognizes the data of a server that allowed requests by default
 """

@@ -114,8 +114,8 @@ HTTP = (
     Key(HARMLESS, "http_config.busy_poll", DURATION, 0.00005, "Busy-wait for the next request.", note="the agent never busy-waits"),
     Key(HARMLESS, "disable_http_unprintable_char_filter", BOOL, False, "Accept unprintable characters in paths.",
         note="paths are read as the client encoded them"),
-    Key(WORKS, "disable_kv_key_validation", BOOL, True, "On servers: accept new key names with a `..` segment, and only log a warning.",
-        field="limits.disable_kv_key_validation", why="existing clients may use such names"),
+    Key(WORKS, "disable_kv_key_validation", BOOL, False, "On servers: accept new key names with a `..` segment.",
+        field="limits.disable_kv_key_validation"),
     Key(HARMLESS, "enable_debug", BOOL, False, "Serve Go's profiler.", note="rostra has no Go profiler"),
 )  # fmt: skip
 

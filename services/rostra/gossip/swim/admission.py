@@ -36,6 +36,17 @@ def servers_only(server_roles: frozenset[str]) -> Admit:
     return admit
 
 
+def no_other_server(datacenter: str, server_role: str) -> Admit:
+    """Refuses the other servers of this datacenter, for a server that cannot authenticate them."""
+
+    def admit(name: str, address: Address, meta: bytes) -> str:
+        tags = decode_tags(meta)
+        is_server = tags.get("role") == server_role and tags.get("dc", datacenter) == datacenter
+        return "a second server would receive all tokens: set a gossip key on every agent first" if is_server else ""
+
+    return admit
+
+
 def named_by_datacenter() -> Admit:
     """Accepts names of the form NODE.DATACENTER, for the WAN pool. This keeps out the members of a LAN pool that was joined by mistake."""
 

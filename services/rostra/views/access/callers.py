@@ -175,6 +175,8 @@ class Callers:
         """Whether access control is on."""
         self.refusal = ""
         """The error with which all catalog tokens are rejected, because no catalog accepts this process. Normally empty."""
+        self.denies_by_default: bool | None = None
+        """The default policy of the server that last reported a token's permissions, or None if none has."""
         self.changes = 0
         """Increases whenever permissions are cached or invalidated."""
         self._listeners: list[Callable[[], None]] = []
@@ -375,6 +377,7 @@ class Callers:
 
     async def _cache_permissions(self, secret: str, grants: TokenGrants) -> None:
         """Caches the permissions of a token, until they change or it expires."""
+        self.denies_by_default = grants.denies_by_default
         parser = self._grants[Level.DENY if grants.denies_by_default else Level.WRITE]
         token = replace(grants.token, secret_id=secret)
         permissions = parser.permissions(token, grants.policies, grants.roles)

@@ -124,7 +124,7 @@ class FetchedKeys:
         if not target.is_exposed:
             return
         if self._requires_https:
-            raise BadRequest(f"{target.display_url} is not encrypted, and acl.require_https_for_jwks is set")
+            raise BadRequest(f"{target.display_url} is not encrypted: use HTTPS, or set acl.require_https_for_jwks = false on the servers")
         if not self._exposed:
             self._exposed = target.origin
             log.warning(EXPOSED, extra={"url": target.display_url})

@@ -221,7 +221,7 @@ async def test_plain_http_to_another_machine_is_logged_or_forbidden(
     made = method(JWKSURL=urls[way]) if way in urls else method(OIDCDiscoveryURL=issuer)
     token = signed({"iss": issuer, "exp": clock.now_s + 60})
 
-    with pytest.raises(BadRequest, match=r"is not encrypted, and acl\.require_https_for_jwks is set"):
+    with pytest.raises(BadRequest, match=r"is not encrypted: .* acl\.require_https_for_jwks"):
         await Verifiers(clock, requires_https=True).of(made).prepare()
     with pytest.raises(Unavailable, match=r"acl\.require_https_for_jwks"):
         await Verifiers(clock, requires_https=True).of(made).verify(token)
