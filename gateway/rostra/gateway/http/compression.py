@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
 from typing import Final
 
+from rostra.gateway.http.heads import has_zero_weight
 from rostra.gateway.http.response import Header, HttpResponse
 
 MIN_BYTES: Final = 1024
@@ -24,13 +25,16 @@ _THREAD: Final = ThreadPoolExecutor(1, "gateway-gzip")
 
 
 def accepts_gzip(value: str) -> bool:
-    """Whether ``Accept-Encoding`` allows gzip."""
+    """Whether ``Accept-Encoding`` allows gzip. An entry for gzip takes precedence over ``*``."""
+    accepts_any = False
     for part in value.split(","):
         name, _, parameters = part.partition(";")
-        if name.strip().lower() in ("gzip", "*"):
-            quality = parameters.replace(" ", "").lower()
-            return quality not in ("q=0", "q=0.0", "q=0.00", "q=0.000")
-    return False
+        coding = name.strip().lower()
+        if coding == "gzip":
+            return not (parameters and has_zero_weight(part))
+        if coding == "*":
+            accepts_any = not has_zero_weight(part)
+    return accepts_any
 
 
 def compress(body: bytes) -> bytes:

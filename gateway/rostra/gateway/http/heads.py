@@ -18,6 +18,7 @@ CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 
 _HOST: Final = re.compile(r"[A-Za-z0-9._~!$&'()*+,;=:%\[\]-]*")
 """Characters of a host with port (RFC 3986 section 3.2.2)."""
+_ZERO_WEIGHT: Final = re.compile(r";\s*q\s*=\s*0(?:\.0*)?\s*(?:;|$)", re.IGNORECASE)
 _ASCII: Final = bytes(range(128))
 _ESCAPED_BYTES_MAX: Final = 64 * 1024
 """Escaping a longer line would block the event loop."""
@@ -75,6 +76,11 @@ def awaits_continue(version: str, headers: Headers, by_name: Mapping[str, str]) 
         if name == "expect" and any(each.strip(" \t").lower() not in ("100-continue", "") for each in value.split(",")):
             raise RequestRefused("expectation", 417, "Expectation failed: only 100-continue is supported")
     return version == "1.1" and (by_name.get("content-length", "0") != "0" or "transfer-encoding" in by_name)
+
+
+def has_zero_weight(entry: str) -> bool:
+    """Whether an entry of ``Accept`` or ``Accept-Encoding`` has ``q=0``, which means "not acceptable" (RFC 9110 section 12.4.2)."""
+    return _ZERO_WEIGHT.search(entry) is not None
 
 
 def escape_line(data: bytes) -> tuple[bytes, bool]:

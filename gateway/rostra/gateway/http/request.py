@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from rostra.common.model.consistency import Consistency
 from rostra.common.text.durations import parse_duration
-from rostra.gateway.http.heads import BAD_ESCAPE
+from rostra.gateway.http.heads import BAD_ESCAPE, has_zero_weight
 from rostra.gateway.http.response import HttpError
 from rostra.views.access.callers import EVERYBODY, TokenPermissions
 
@@ -114,13 +114,13 @@ def clean_path(raw_path: bytes) -> bytes:
 
 
 def accepted_types(headers: Mapping[str, str]) -> Sequence[str]:
-    """Returns the media types in ``Accept``, in their order, with parameters and without spaces."""
-    return ["".join(each.split()).lower() for each in headers.get("accept", "").split(",")]
+    """Returns the acceptable media types in ``Accept``, in their order, with parameters and without spaces."""
+    return ["".join(each.split()).lower() for each in headers.get("accept", "").split(",") if not has_zero_weight(each)]
 
 
 def prefers_text(headers: Mapping[str, str]) -> bool:
     """Whether ``Accept`` names plain text first. Clients that want JSON often name it as a later choice."""
-    return accepted_types(headers)[0].partition(";")[0] == "text/plain"
+    return next(iter(accepted_types(headers)), "").partition(";")[0] == "text/plain"
 
 
 def decode_path(raw: bytes) -> str:

@@ -386,7 +386,7 @@ class HttpProtocol(asyncio.Protocol):
 
     def on_header(self, name: bytes, value: bytes) -> None:
         if self._receiving is None:  # else it is a trailer, which is ignored
-            self._headers.append((name.decode("latin-1").lower(), value.decode("latin-1")))
+            self._headers.append((name.decode("latin-1").lower(), value.rstrip(b" \t").decode("latin-1")))  # RFC 9110 section 5.5
 
     def on_headers_complete(self) -> None:
         parser = self._parser

@@ -4,6 +4,8 @@ import asyncio
 
 import pytest
 
+from rostra.gateway.http.compression import accepts_gzip
+from rostra.gateway.http.request import prefers_text
 from tests.support.waiting import until
 
 from ..conftest import World
@@ -21,6 +23,7 @@ REFUSED = {
     "a user in the host": (b"GET / HTTP/1.1\r\nHost: a@b\r\n\r\n", 400, "malformed Host header"),
     "another transfer coding": (PUT + b"Transfer-Encoding: gzip, chunked\r\n\r\n" + CHUNK, 501, "Unsupported transfer encoding"),
     "two of them": (PUT + b"Transfer-Encoding: gzip\r\nTransfer-Encoding: chunked\r\n\r\n" + CHUNK, 501, "Unsupported transfer encoding"),
+    "a tab after the coding": (PUT + b"Transfer-Encoding: chunked\t\r\n\r\n" + CHUNK, 400, "Transfer-Encoding"),
     "chunks of old": (b"PUT / HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n" + CHUNK, 400, "Transfer-Encoding is not allowed in HTTP/1.0"),
     "a length beside chunks": (PUT + LENGTH + b"Transfer-Encoding: chunked\r\n\r\n" + CHUNK, 400, "Content-Length"),
     "chunks beside a length": (PUT + b"Transfer-Encoding: chunked\r\n" + LENGTH + b"\r\n" + CHUNK, 400, "Content-Length"),
@@ -104,6 +107,43 @@ async def test_a_body_that_would_be_too_large_is_refused_before_it_is_sent(world
     connection = await world.connect()
     connection.send("PUT", "/v1/catalog/register", headers={"Content-Length": "99999999", "Expect": "100-continue"})
     assert (await connection.receive()).status == 413
+
+
+@pytest.mark.parametrize(
+    "rest",
+    [
+        b"Host: test \r\n" + LENGTH + b"\r\n" + BODY,
+        b"Host: test\t\r\nContent-Length: %d \r\n\r\n" % len(BODY) + BODY,
+        b"Host: test\r\nTransfer-Encoding: chunked \r\n\r\n" + CHUNK,
+        b"Host: test\r\nX-Consul-Namespace: \t \r\n" + LENGTH + b"\r\n" + BODY,
+    ],
+)
+async def test_whitespace_after_a_value_is_not_part_of_it(world: World, rest: bytes) -> None:
+    connection = await world.connect()
+    for _ in range(2):  # the memo knows the second request
+        connection.writer.write(b"PUT /v1/catalog/register HTTP/1.1\r\n" + rest)
+        assert (await connection.receive()).text == "true"
+
+
+@pytest.mark.parametrize(
+    ("encodings", "is_gzip"),
+    [
+        ("*, gzip;q=0", False),
+        ("*;q=0, gzip", True),
+        ("*;q=0, GZIP ; Q=0.001", True),
+        ("gzip;q=0.", False),
+        ("gzip; q=0.000, *", False),
+        ("br;q=0, *", True),
+        ("br, *;q=0", False),
+    ],
+)
+def test_the_most_specific_coding_decides(encodings: str, is_gzip: bool) -> None:
+    assert accepts_gzip(encodings) == is_gzip
+
+
+@pytest.mark.parametrize(("types", "is_text"), [("text/plain;q=0, */*", False), ("text/plain; q=0", False), ("text/plain;q=0.1", True)])
+def test_a_media_type_with_weight_zero_is_not_chosen(types: str, is_text: bool) -> None:
+    assert prefers_text({"accept": types}) == is_text
 
 
 async def test_options_of_the_server_as_such(world: World) -> None:
