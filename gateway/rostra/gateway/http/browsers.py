@@ -6,6 +6,7 @@ The first matching row applies::
 
     a request                                                             may read  may write
     without Origin, Sec-Fetch-Site and Accept-Language: no web browser    yes       yes
+    without the first two, and with Sec-Fetch-Mode: no web browser        yes       yes
     without the first two, and neither GET nor HEAD: no web browser       yes       yes
     from a page, or to a host, of http_config.web_origins                 yes       yes
     with "Sec-Fetch-Site: same-origin", or "none"                         yes       yes
@@ -15,8 +16,8 @@ The first matching row applies::
     with another Origin, or "null"                                        yes       no
 
 Browsers send ``Origin`` with all methods but GET and HEAD (https://fetch.spec.whatwg.org/#origin-header), and some HTTP libraries send
-``Accept-Language``. With ``ui_config.read_only``, only the first row may write. Pages may still log in and out, because reading needs a
-token too.
+``Accept-Language``. With ``ui_config.read_only``, only the first two rows may write. Pages may still log in and out, because reading needs
+a token too.
 
 Browsers send ``Sec-Fetch-Site`` (https://www.w3.org/TR/fetch-metadata) only if the name is proven, by a certificate or as localhost, and
 pages cannot set it. ``Forwarded`` and ``X-Forwarded-Host`` are ignored, because pages can set them.
@@ -28,7 +29,8 @@ from typing import Final
 
 SETTING: Final = "http_config.web_origins"
 READ_ONLY: Final = "ui_config.read_only"
-NON_BROWSER_ADVICE: Final = ". A client that is not a browser can omit the Accept-Language header"
+NON_BROWSER_ADVICE: Final = ". A client that is not a browser can send the header Sec-Fetch-Mode: cors"
+"""Omitting ``Accept-Language`` works too, but Deno cannot do that."""
 _WITHOUT_ORIGIN: Final = frozenset({"GET", "HEAD"})
 _DEFAULT_PORTS: Final = {"http": ":80", "https": ":443"}
 

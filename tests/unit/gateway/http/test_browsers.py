@@ -97,5 +97,13 @@ async def test_a_program_that_sends_accept_language_may_write_and_gets_a_hint_ho
     assert await ask(world, "DELETE", "/v1/kv/a", {**REBOUND, "Sec-Fetch-Site": "cross-site"}) == 403
     assert await ask(world, "GET", "/v1/kv/a", REBOUND) == 403
     headers = {"host": "consul.corp.example", **BROWSER}
-    assert "omit the Accept-Language header" in PAGES.refusal(headers, writes=False, is_tls=False)
-    assert "Accept-Language" not in PAGES.refusal({**headers, "origin": "null"}, writes=False, is_tls=False)
+    assert "not a browser" in PAGES.refusal(headers, writes=False, is_tls=False)
+    assert "not a browser" not in PAGES.refusal({**headers, "origin": "null"}, writes=False, is_tls=False)
+
+
+def test_deno_can_follow_the_advice_although_it_always_sends_a_language() -> None:
+    deno = {"host": "rostra.corp.example:8500", "accept": "*/*", "accept-language": "*", "user-agent": "Deno/2.9.10"}
+    advice = PAGES.refusal(deno, writes=False, is_tls=False)
+    assert "can send the header " in advice
+    name, value = advice.partition("can send the header ")[2].split(": ")
+    assert PAGES.refusal({**deno, name.lower(): value}, writes=False, is_tls=False) == ""
