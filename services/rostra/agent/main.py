@@ -8,7 +8,7 @@ process that belongs to no node.
 
 import os
 
-from rostra.common.environment import IMAGE_VARIABLE, initial_environment, set_own_variable
+from rostra.common.environment import IMAGE_VARIABLE, hide_prometheus_directory, initial_environment, set_own_variable
 from rostra.common.first_use import import_with_lazy, pin_version
 from rostra.common.system import disable_grpc_fork_handlers
 
@@ -17,6 +17,7 @@ set_own_variable("GRPC_VERBOSITY", "NONE")
 # The default resolver, c-ares, merges lines of /etc/hosts that share an alias, and can return the address of another host.
 set_own_variable("GRPC_DNS_RESOLVER", "native")
 disable_grpc_fork_handlers()
+hide_prometheus_directory()
 # The rest of this library is an HTTP server and client, which take 3 MB.
 import_with_lazy("prometheus_client", "prometheus_client", "prometheus_client.exposition")
 # The implementation of messages in Python takes 1 MB, and the one in C does not use it.

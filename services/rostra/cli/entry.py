@@ -11,6 +11,7 @@ import sys
 lazy from rostra.agent.annotations import drop_function_annotations
 lazy from rostra.agent.signals import hold_signals
 lazy from rostra.cli.main import main as run
+lazy from rostra.common.environment import hide_prometheus_directory
 
 STARTUP_GC_THRESHOLD = 250_000
 """More objects than startup allocates. Garbage collections during startup would take a tenth of its time and free almost nothing."""
@@ -26,6 +27,8 @@ def main() -> int:
 
 def run_command() -> int:
     """Runs the command in ``sys.argv`` in this process; returns the exit code."""
+    if "PROMETHEUS_MULTIPROC_DIR" in map(str.upper, os.environ):  # saves the import otherwise
+        hide_prometheus_directory()
     first, second = [*sys.argv[1:3], "", ""][:2]
     if sys.platform != "win32" and first in SERVERS and (not second or second.startswith("-")):  # rostra catalog nodes is a client
         prepare_server()

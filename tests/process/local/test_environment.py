@@ -2,6 +2,8 @@
 
 import json
 import os
+import subprocess
+import sys
 from dataclasses import replace
 
 import pytest
@@ -31,5 +33,29 @@ def test_the_agents_own_variables_are_not_inherited(tmp_path, monkeypatch, given
             eventually((tmp_path / name).exists, 20, name)
             lines = (tmp_path / name).read_text().splitlines()
             assert dict(line.split("=", 1) for line in lines if line.startswith(("GRPC_", "_ROSTRA_"))) == given
+    finally:
+        agent.stop()
+
+
+@pytest.mark.parametrize("variable", ["PROMETHEUS_MULTIPROC_DIR", "prometheus_multiproc_dir"])
+def test_the_metrics_directory_of_another_application_is_only_passed_on(tmp_path, variable):
+    (directory := tmp_path / "metrics").mkdir()
+    script = f"echo ${variable}"
+    (file := tmp_path / "agent.json").write_text(json.dumps({"check": {"name": "env", "args": ["sh", "-c", script], "interval": "1s"}}))
+    agent = dev_agent(tmp_path, "-enable-local-script-checks", f"-config-file={file}")
+    agent.program = replace(this_rostra(), environment={variable: str(directory)})
+
+    def run(*arguments):
+        environment = {**os.environ, variable: str(directory / "missing"), "CONSUL_HTTP_ADDR": agent.http_address}
+        done = subprocess.run([sys.executable, "-m", "rostra", *arguments], env=environment, capture_output=True, text=True, timeout=60)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    try:
+        agent.start()
+        assert eventually(lambda: agent.api.get("/v1/agent/checks").json()["env"]["Output"], 20) == f"{directory}\n"
+        assert list(directory.iterdir()) == []
+        assert run("lock", "env", script) == f"{directory / 'missing'}\n"
+        run("up", "-h")  # it imports prometheus_client without being an agent
     finally:
         agent.stop()

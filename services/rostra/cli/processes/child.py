@@ -11,6 +11,8 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Final, Self
 
+from rostra.common.environment import initial_environment
+
 GRACE_S: Final = 5.0
 """The time between SIGTERM and SIGKILL."""
 GUARD: Final = os.path.join(os.path.dirname(__file__), "child_guard.py")
@@ -48,7 +50,7 @@ class Child:
                     [sys.executable, "-I", "-S", GUARD, str(guard_socket.fileno()), str(self._group), str(GRACE_S), *command],
                     bufsize=0,
                     stdin=stdin,
-                    env={**os.environ, **variables},
+                    env={**initial_environment(), **variables},
                     close_fds=False,  # the child gets what this process inherited, such as a shell's 3<file or <(command)
                     process_group=0,  # a signal to the group of this process must not kill the guard too
                 )
