@@ -41,7 +41,7 @@ PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 UV = (sys.executable, "-m", "uv", "--no-progress")
 CONDA = Path(os.environ.get("ROSTRA_CONDA") or Path.home() / ".cache/rostra-conda", "bin", "python")
 APPLE_SILICON = "aarch64-apple-darwin"
-APPLICATION = ("fastapi", "uvicorn", "opentelemetry-exporter-otlp==1.43.0", "protobuf==7.35.1", "google-cloud-pubsub")
+APPLICATION = ("fastapi", "uvicorn", "opentelemetry-exporter-otlp==1.45.0", "protobuf==7.35.1", "google-cloud-pubsub")
 """The packages of an application, which has the oldest OpenTelemetry and protobuf that rostra accepts."""
 SIGNING_KEYS = {"ES256": CURVE, "RS256": RSA, "EdDSA": ED25519}
 EVERY_MODULE = """\
