@@ -127,7 +127,8 @@ class AgentAddress:
             raise BadSetting(f"address {address}: unknown protocol scheme {scheme!r}")
         self.is_tls = scheme == "https" or (scheme == "http" and is_tls_required)
         try:
-            self.host, port, path = _split("localhost:80" if self.socket_path else rest)
+            host, port, path = _split("localhost:80" if self.socket_path else rest)
+            self.host = host if host.isascii() else host.encode("idna").decode()
         except ValueError as error:
             raise BadSetting(f"address {address}: {error}") from None
         if not self.host:

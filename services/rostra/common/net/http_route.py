@@ -14,7 +14,8 @@ from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.addresses import host_port
 from rostra.common.net.client_tls import client_context
 from rostra.common.net.http_exchange import request_bytes
-from rostra.common.net.proxies import PORTS, proxy_for
+from rostra.common.net.proxies import proxy_for
+from rostra.common.net.urls import PORTS, ascii_authority
 from rostra.connecting.streams import Streams, open_streams, write_if_open
 from rostra.errors import Unavailable
 
@@ -52,9 +53,8 @@ class HttpRoute:
         """Returns the whole request. Without a tunnel, the proxy gets the whole URL (RFC 9112, section 3.2.2)."""
         if self._proxy is None or self.server.scheme == "https":
             return request_bytes(method, path, headers, body)
-        return request_bytes(
-            method, f"http://{self.server.netloc.rpartition('@')[2]}{path}", [*headers, *_proxy_auth_headers(self._proxy)], body
-        )
+        authority = ascii_authority(self.server.netloc.rpartition("@")[2])
+        return request_bytes(method, f"http://{authority}{path}", [*headers, *_proxy_auth_headers(self._proxy)], body)
 
     async def open(self, tls: ssl.SSLContext | None, server_name: str = "") -> Streams:
         """Returns a connection for one ``request``. An HTTPS server needs ``tls``. Raises ``OSError`` or ``ProxyError``."""
@@ -84,7 +84,8 @@ def http_url(text: str, what: str) -> SplitResult:
 
 
 def endpoint(url: SplitResult) -> tuple[str, int]:
-    return url.hostname or "", url.port or PORTS[url.scheme]
+    """Returns the host in ASCII, and the port."""
+    return ascii_authority(url.hostname or ""), url.port or PORTS[url.scheme]
 
 
 async def _connect_to_proxy(proxy: SplitResult) -> Streams:

@@ -10,7 +10,8 @@ from ipaddress import ip_address, ip_network
 from typing import Final
 from urllib.parse import SplitResult, urlsplit
 
-PORTS: Final = {"http": 80, "https": 443}
+from rostra.common.net.urls import PORTS
+
 _LOOPBACK: Final = ("localhost", "localhost.", "127.0.0.0/8", "::1", "::ffff:127.0.0.0/104")
 """Hosts that never use the proxy, in every spelling, because logins send secrets to them without encryption."""
 

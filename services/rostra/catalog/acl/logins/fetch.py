@@ -7,7 +7,7 @@ from collections.abc import Callable
 from functools import lru_cache
 from http import HTTPStatus
 from typing import Any, Final
-from urllib.parse import urljoin, urlsplit
+from urllib.parse import urlsplit
 
 from msgspec import DecodeError, Struct, json
 
@@ -16,6 +16,7 @@ from rostra.common.files.disk_threads import on_disk
 from rostra.common.net.client_tls import client_context
 from rostra.common.net.http_exchange import REDIRECTS, ExchangeError, Response, Tail, exchange
 from rostra.common.net.http_route import HttpRoute, ProxyError
+from rostra.common.net.urls import redirect_target
 from rostra.errors import BadRequest, Unavailable
 
 log = logging.getLogger("rostra.catalog")
@@ -109,7 +110,7 @@ async def fetch(
                 page = await send_with_fallback(target)
                 if not page.location or page.status not in (REDIRECTS if body is None else _REDIRECTS_WITH_BODY):
                     return page
-                target = check_next_url(target, urljoin(target.origin + target.path, page.location).partition("#")[0])
+                target = check_next_url(target, redirect_target(target.origin + target.path, page.location).partition("#")[0])
                 if (token or body) and target.origin != page.target.origin:
                     raise Unavailable(
                         f"{page.target.display_url} redirects to {target.origin}, but credentials are sent only to the configured host"

@@ -179,7 +179,7 @@ async def test_keys_are_asked_for_by_their_media_type_and_may_follow_an_interim_
 async def test_redirects_are_followed_also_to_https(provider: Provider, clock: Clock, tmp_path: Path, status: int) -> None:
     async with started(tmp_path) as secure:
         provider.pages["/a/keys"] = redirect("next?x=1#part", status)
-        provider.pages["/a/next?x=1"] = redirect(f"{secure.url}/keys", status)
+        provider.pages["/a/next?x=1"] = redirect(f"{secure.url}/a/../keys", status)
         secure.pages["/keys"] = key_set(one=CURVE)
         authority = (tmp_path / "certificate.pem").read_text()
         await Verifiers(clock).of(method(JWKSURL=f"{provider.url}/a/keys", JWKSCACert=authority)).verify(signed())
