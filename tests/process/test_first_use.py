@@ -41,7 +41,7 @@ OF_SERVERS = (
 AT_FIRST_USE = LAZY_MODULES
 NOT_NEEDED = (
     "rostra.gateway.console", "rostra.envoy", "rostra.client", "rostra.cli.commands", "rostra.testing", "rich", "dns", "yaml", "botocore",
-    "opentelemetry", "html", "http.client", "http.server", "urllib.request", "wsgiref", "tempfile", "logging.handlers",
+    "opentelemetry", "h2", "html", "http.client", "http.server", "urllib.request", "wsgiref", "tempfile", "logging.handlers",
 )  # fmt: skip
 FOR_LINKS = ("rostra.agent.admission.link_dialler", "rostra.catalog.links.channel", "rostra.catalog.federation.link_route")
 """A link arrives through the log, where no caller could receive a failed import."""

@@ -10,7 +10,7 @@ import uvloop
 from rostra.agent.node.metrics_port import StartupProbes
 from rostra.client.connection import Connection
 from rostra.common.net import http_exchange, http_route
-from rostra.local.checks import h2ping, tunnel
+from rostra.local.checks import http2, tunnel
 
 
 async def on_lost_connection(use, received=b""):
@@ -25,7 +25,7 @@ async def on_lost_connection(use, received=b""):
 @pytest.mark.parametrize(
     ("use", "error"),
     [
-        (h2ping._ping, EOFError),
+        (lambda *streams: http2.ping(streams), http_exchange.ExchangeError),
         (lambda *streams: Connection(*streams).exchange("GET", "/", {}, b"", 100), EOFError),
         (lambda *streams: http_exchange.exchange(streams, b"GET", None), http_exchange.ExchangeError),
         (lambda *streams: http_route._tunnel(streams, urlsplit("http://proxy"), "server:443"), http_route.ProxyError),

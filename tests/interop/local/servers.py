@@ -5,6 +5,7 @@ import http.server
 import socket
 import socketserver
 import struct
+import subprocess
 import threading
 import time
 from collections.abc import Generator
@@ -66,6 +67,8 @@ class Raw(socketserver.StreamRequestHandler):
         b"/line-feeds": b"HTTP/1.0 200 OK\nA: b\n\nok",
         b"/odd-names": b"HTTP/1.1  200 OK\r\nA b: c\r\n: d\r\nE: \0\r\nContent-Length: 2\r\n\r\nok",
         b"/no-reason": b"HTTP/1.1 200\r\nContent-Length: 2\r\n\r\nok",
+        b"/chunk-spaces": b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3 \r\nabc\r\n0\r\n\r\n",
+        b"/then-101": b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nokHTTP/1.1 101 X\r\nConnection: upgrade\r\nUpgrade: h2c\r\n\r\n",
         b"/hangs": b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nabc",
     }
 
@@ -147,6 +150,18 @@ def web() -> Generator[int]:
 def raw() -> Generator[int]:
     with serving(TcpServer((HOST, 0), Raw)) as port:
         yield port
+
+
+@contextlib.contextmanager
+def node_http2(certificate: Path, key: Path) -> Generator[tuple[int, Path]]:
+    """Node's server that speaks only HTTP/2; its port, and the file with the errors that it saw."""
+    errors = certificate.with_name("errors")
+    command = ["node", Path(__file__).with_name("http2_server.mjs"), certificate, key]
+    with errors.open("w") as log, subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log) as process:
+        try:
+            yield int(process.stdout.readline()), errors
+        finally:
+            process.terminate()
 
 
 @contextlib.contextmanager

@@ -15,6 +15,7 @@ from tests.support.waiting import eventually
 from ...process.harness.deployment import Deployment, dev_agent, dev_consul
 from ...process.harness.newer import without_newer_fields
 from ...process.harness.program import Program
+from ...unit.local.checks.conftest import make_certificate
 from . import servers
 
 pytestmark = [pytest.mark.interop("consul"), pytest.mark.process]
@@ -64,6 +65,7 @@ def both(require: Callable[..., None], server_addresses: Mapping[str, str], tmp_
 SH = ["sh", "-c"]
 CODES = ("200", "201", "204", "299", "304", "404", "429", "500", "302/200", "302/500", "303/429")
 RAW = ("cut", "nothing", "to-close", "chunked", "continue", "hangs", "length-and-coding", "line-feeds", "odd-names", "no-reason")
+RAW += ("chunk-spaces", "then-101")
 CHECKS: dict[str, dict[str, Any]] = {
     **{f"http {code}": {"HTTP": "http://{web}/code/" + code} for code in CODES},
     "http slow": {"HTTP": "http://{web}/slow", "Timeout": "500ms"},
@@ -306,3 +308,24 @@ def history(deployment: Deployment, directory: Path, codes: list[int], options: 
 def test_what_is_refused_is_refused_alike(clean: Both, body: dict[str, Any]) -> None:
     theirs, ours = clean.put("/v1/agent/check/register", body)
     assert ours == theirs
+
+
+HTTP2: dict[str, dict[str, Any]] = {
+    **{path: {} for path in ("code/200", "code/204", "code/299", "code/429", "code/503", "moved", "big", "gzip", "hints", "goaway")},
+    "code/200/head": {"Method": "HEAD"},
+    "echo": {"Method": "POST", "Body": "x" * 200_000, "Header": {"Host": ["web.example"], "X-Key": ["a", "b"]}},
+    "hangs": {"Timeout": "1s"},
+}
+
+
+def test_checks_of_a_server_with_only_http2_say_the_same(clean: Both, require: Callable[..., None], tmp_path: Path) -> None:
+    require("node")
+    with servers.node_http2(*make_certificate(tmp_path, "localhost", valid_until_days=1)) as (port, errors):
+        for path, check in HTTP2.items():
+            body = {"Name": path, "HTTP": f"https://{servers.HOST}:{port}/{path}", "Interval": "1s", "TLSSkipVerify": True, **check}
+            assert clean.put("/v1/agent/check/register", body) == (200, 200)
+        eventually(lambda: all(checks[path]["Output"] for checks in clean.checks() for path in HTTP2), 20.0, "all checks have run")
+        for path in HTTP2:
+            assert_alike(clean, path, without_what_differs)
+        assert clean.checks()[1]["code/200"]["Status"] == "passing"
+        assert errors.read_text() == ""

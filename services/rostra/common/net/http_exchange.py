@@ -11,7 +11,8 @@ import asyncio
 import contextlib
 import re
 import zlib
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
+from functools import partial
 from typing import Final
 
 import httptools
@@ -91,13 +92,16 @@ class Response(Struct):
 
 def request_bytes(method: str, target: str, headers: Iterable[tuple[str, str]], body: bytes = b"") -> bytes:
     """Returns the whole request. Raises ``ExchangeError`` if a header contains a line break."""
-    fields = [f"{name}: {value}" for name, value in headers]
-    if body or method in WITH_CONTENT:
-        fields.append(f"Content-Length: {len(body)}")
+    fields = [f"{name}: {value}" for name, value in (*headers, *length_headers(method, body))]
     lines = [f"{method} {target} HTTP/1.1", *fields]
     if any("\r" in line or "\n" in line for line in lines):
         raise ExchangeError("invalid header field value")
     return "\r\n".join([*lines, "Connection: close", "", ""]).encode(errors="replace") + body
+
+
+def length_headers(method: str, body: bytes) -> list[tuple[str, str]]:
+    """Returns the header ``Content-Length``, if the request needs it."""
+    return [("Content-Length", str(len(body)))] if body or method in WITH_CONTENT else []
 
 
 async def exchange(
@@ -117,15 +121,24 @@ async def exchange(
     try:
         write_if_open(writer, request)
         received = await _read_head(reader, response)
-        if wants_body():
-            is_gzip = decompresses and response.headers.get("content-encoding", "").lower() in GZIP
-            await _read_body(reader, response, received, limit, _Gunzip(response.tail) if is_gzip else None)
-        elif discard_s:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(discard_s):
-                    await _read_body(reader, Response(Tail(1), response.status, headers=response.headers), received, limit, None)
+        await read_or_discard_body(
+            partial(_read_body, reader, received, limit), response, is_wanted=wants_body(), discard_s=discard_s, decompresses=decompresses
+        )
     finally:
         await hang_up(writer)
+
+
+async def read_or_discard_body(
+    read: Callable[[Response, Gunzip | None], Awaitable[None]], response: Response, *, is_wanted: bool, discard_s: float, decompresses: bool
+) -> None:
+    """Reads a wanted body into ``response``, and discards any other for up to ``discard_s``. ``read`` reads it in one HTTP version."""
+    if is_wanted:
+        is_gzip = decompresses and response.headers.get("content-encoding", "").lower() in GZIP
+        await read(response, Gunzip(response.tail) if is_gzip else None)
+    elif discard_s:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(discard_s):
+                await read(Response(Tail(1), response.status, headers=response.headers), None)
 
 
 async def _read_head(reader: asyncio.StreamReader, response: Response) -> bytes:
@@ -157,7 +170,7 @@ async def _read_head(reader: asyncio.StreamReader, response: Response) -> bytes:
             raise ExchangeError(f"the response headers exceed the limit of {MAX_HEAD} bytes")
 
 
-async def _read_body(reader: asyncio.StreamReader, response: Response, received: bytes, limit: int | None, gunzip: _Gunzip | None) -> None:
+async def _read_body(reader: asyncio.StreamReader, received: bytes, limit: int | None, response: Response, gunzip: Gunzip | None) -> None:
     """Writes the body to ``response.tail``, starting with the bytes ``received`` with the head. Stops at the end of the body or the
     connection, at the first coding error, or after a little more than ``limit`` bytes."""
     if response.status in WITHOUT_BODY:
@@ -166,17 +179,21 @@ async def _read_body(reader: asyncio.StreamReader, response: Response, received:
     sink = gunzip or response.tail
     collector = _Collector(response, sink)
     parser = httptools.HttpResponseParser(collector)
+    # Leniency is safe, because no other response is read from this connection.
+    parser.set_dangerous_leniencies(lenient_spaces_after_chunk_size=True)
     data = _strict_head(response.headers) + received
     try:
         while data:
-            parser.feed_data(data)
-            if gunzip is not None:
-                await gunzip.flush()
+            try:
+                parser.feed_data(data)
+            finally:  # an error may come after a part of the body, or after all of it
+                if gunzip is not None:
+                    await gunzip.flush()
             if response.is_complete or (limit is not None and (sink.total > limit or collector.pieces > MAX_PIECES)):
                 return
             data = await reader.read(CHUNK)
         response.is_complete = FRAMING.isdisjoint(response.headers)  # only a body without a length ends with the connection
-    except OSError, httptools.HttpParserError:
+    except OSError, httptools.HttpParserError, httptools.HttpParserUpgrade:
         return
 
 
@@ -209,7 +226,7 @@ def _malformed(received: bytes) -> ExchangeError:
     return NotHttp(f'malformed HTTP response "{line.decode("latin-1").encode("unicode_escape").decode()}"')
 
 
-class _Gunzip:
+class Gunzip:
     """Decompresses a body into ``tail``. Drops the rest after an error, and after ``MAX_BODY`` bytes of output: a kilobyte of gzip can hold
     a megabyte. A body that does not start like gzip passes unchanged. ``total`` counts the compressed bytes."""
 
@@ -251,7 +268,7 @@ class _Gunzip:
 class _Collector:
     """Receives the callbacks of httptools, and writes the body to ``sink``. ``pieces`` counts the chunks of the body."""
 
-    def __init__(self, response: Response, sink: Tail | _Gunzip) -> None:
+    def __init__(self, response: Response, sink: Tail | Gunzip) -> None:
         self._response = response
         self._sink = sink
         self.pieces = 0

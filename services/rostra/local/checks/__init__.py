@@ -13,6 +13,7 @@
 ``stored_results``  stores statuses across a restart
 ``outcome``         result of a run, and the ``Runner`` interface
 ``dialing``         name lookups, connections and Consul's texts for network errors
+``http2``           the HTTP/2 client of HTTP and ping checks
 ``tunnel``          the TLS connection of a gRPC check
 ``docker_engine``   the client of the Docker Engine API
 

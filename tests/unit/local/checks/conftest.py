@@ -56,3 +56,12 @@ def server_tls(certificate: tuple[Path, Path]) -> ssl.SSLContext:
     context.load_cert_chain(*certificate)
     context.set_alpn_protocols(["h2", "http/1.1"])
     return context
+
+
+@pytest.fixture(scope="session")
+def http1_tls(certificate: tuple[Path, Path]) -> ssl.SSLContext:
+    """The same for a server that speaks only HTTP/1.1."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*certificate)
+    context.set_alpn_protocols(["http/1.1"])
+    return context

@@ -6,9 +6,11 @@ import socket
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
 from typing import Any
 
-from rostra.local.checks.h2ping import ACK, PING, PREFACE, SETTINGS, frame
-
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
+PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+DATA, HEADERS, RST_STREAM, SETTINGS, PING, GOAWAY = 0, 1, 3, 4, 6, 7
+ACK = END_STREAM = 1
+END_HEADERS = 4
 type Handler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 
@@ -59,9 +61,22 @@ def closed_port() -> Generator[int]:
         yield int(held.getsockname()[1])
 
 
-async def ponging(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+def frame(kind: int, *, flags: int = 0, stream: int = 0, payload: bytes = b"") -> bytes:
+    """Returns an HTTP/2 frame."""
+    return len(payload).to_bytes(3) + bytes([kind, flags]) + stream.to_bytes(4) + payload
+
+
+async def read_until_frame(reader: asyncio.StreamReader, kind: int) -> bytes:
+    """Reads the preface of an HTTP/2 client, and returns the payload of its first frame of this kind."""
     assert await reader.readexactly(len(PREFACE)) == PREFACE
-    assert await reader.readexactly(9) == frame(SETTINGS)
-    ping = await reader.readexactly(17)
-    writer.write(frame(SETTINGS) + frame(PING, flags=ACK, payload=b"not this") + frame(PING, flags=ACK, payload=ping[9:]))
+    while True:
+        head = await reader.readexactly(9)
+        payload = await reader.readexactly(int.from_bytes(head[:3]))
+        if head[3] == kind:
+            return payload
+
+
+async def ponging(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    ping = await read_until_frame(reader, PING)
+    writer.write(frame(SETTINGS) + frame(PING, flags=ACK, payload=b"not this") + frame(PING, flags=ACK, payload=ping))
     await reader.read()

@@ -17,13 +17,13 @@ from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 from rostra.common.model.catalog import CheckDefinition, HealthStatus
 from rostra.local.checks.dialing import Dialer, DialError, split_address
 from rostra.local.checks.grpc_health import GrpcCheck
-from rostra.local.checks.h2ping import ACK, GOAWAY, PING, PREFACE, SETTINGS, H2PingCheck, frame
+from rostra.local.checks.h2ping import H2PingCheck
 from rostra.local.checks.outcome import Outcome
 from rostra.local.checks.tcp import TcpCheck
 from rostra.local.checks.udp import PROBE, UdpCheck
 from tests.support.ports import free_port
 
-from .servers import closed_port, ponging, serving
+from .servers import ACK, GOAWAY, PING, PREFACE, SETTINGS, closed_port, frame, ponging, serving
 
 PASSING, CRITICAL = HealthStatus.PASSING, HealthStatus.CRITICAL
 
@@ -267,12 +267,14 @@ async def test_h2ping_passes_when_the_ping_comes_back(server_tls: ssl.SSLContext
         [frame(SETTINGS), frame(GOAWAY, payload=bytes(8))],
         [frame(SETTINGS), frame(PING, flags=ACK, payload=b"not this"), frame(GOAWAY, payload=bytes(8))],
         [frame(SETTINGS), b"\xff\xff\xff\x00\x00\x00\x00\x00\x00"],
-        [frame(SETTINGS)] * 200,
+        [frame(SETTINGS), *[frame(0xEE, payload=bytes(10_000))] * 20],
+        [frame(SETTINGS), frame(PING, payload=b"short")],
     ],
 )
 async def test_h2ping_is_critical_for_everything_else(frames: list[bytes]) -> None:
     async with serving(speaking(*frames)) as port:
-        assert (await h2ping(port)).status is CRITICAL
+        outcome = await h2ping(port)
+        assert (outcome.status, "timeout" in outcome.output) == (CRITICAL, False)
 
 
 @pytest.mark.ci

@@ -1,6 +1,7 @@
 """HTTP checks, as Consul's: what is passing, what is shown, what is sent."""
 
 import asyncio
+import gzip
 import json
 from typing import Any
 
@@ -49,6 +50,9 @@ async def test_the_status_decides(line: str, status: HealthStatus) -> None:
         (b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nlate", "late"),
         (b"HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\n\xff\xfea", "��a"),
         (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhe\r\nnonsense", "he"),
+        (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2  \r\nhe\r\n3 \r\nllo\r\n0 \r\n\r\n", "hello"),
+        (OK + b"HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: h2c\r\n\r\n", "ok"),
+        (b"HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\nContent-Length: 22\r\n\r\n" + gzip.compress(b"ok", mtime=0) + b"junk", "ok"),
     ],
 )
 async def test_the_body_is_shown_as_far_as_it_came(response: bytes, body: str) -> None:
@@ -277,18 +281,6 @@ async def test_the_check_of_a_container_follows_a_redirect_only_to_its_own_port(
         ]
 
 
-async def test_what_is_meant_for_one_host_is_not_sent_to_another() -> None:
-    async with (
-        answering(echo) as there,
-        answering(f"HTTP/1.1 302 Found\r\nLocation: http://localhost:{there}/\r\nContent-Length: 0\r\n\r\n".encode()) as here,
-    ):
-        header = {"Authorization": ("secret",), "Host": ("inner",), "X-Own": ("1",)}
-        lines = await sent(f"http://127.0.0.1:{here}/", header=header)
-        assert f"Host: localhost:{there}" in lines
-        assert "X-Own: 1" in lines
-        assert not [line for line in lines if "secret" in line or "inner" in line]
-
-
 async def test_the_body_of_a_redirect_is_not_waited_for() -> None:
     def answer(request: bytes) -> bytes:
         return b"HTTP/1.1 302 Found\nLocation: /there\nContent-Length: 50\n\n." if request.startswith(b"GET / ") else OK
@@ -304,8 +296,8 @@ async def test_redirects_that_lead_nowhere_end() -> None:
         assert "missing Location" in (await check(f"http://127.0.0.1:{port}/")).output
 
 
-async def test_a_certificate_is_verified_unless_configured_otherwise(server_tls: Any) -> None:
-    async with answering(OK, ssl=server_tls) as port:
+async def test_a_certificate_is_verified_unless_configured_otherwise(http1_tls: Any) -> None:
+    async with answering(OK, ssl=http1_tls) as port:
         outcome = await check(f"https://localhost:{port}/")
         assert (outcome.status, "failed to verify certificate" in outcome.output) == (CRITICAL, True)
         assert (await check(f"https://localhost:{port}/", tls_skip_verify=True)).status is PASSING

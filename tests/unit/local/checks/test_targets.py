@@ -16,12 +16,12 @@ import uvloop
 from rostra.common.model.catalog import CheckDefinition, HealthStatus
 from rostra.common.net import http_exchange
 from rostra.local.checks.dialing import Dialer
-from rostra.local.checks.h2ping import ACK, OPAQUE, PING, SETTINGS, H2PingCheck, frame
+from rostra.local.checks.h2ping import H2PingCheck
 from rostra.local.checks.http import HttpCheck
 from rostra.local.checks.outcome import Outcome
 from rostra.local.checks.tcp import TcpCheck
 
-from .servers import OK, answering, closed_port, serving
+from .servers import ACK, OK, PING, SETTINGS, answering, closed_port, frame, serving
 
 GZIP = b"HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\n\r\n"
 HELLO = gzip.compress(b"hello")
@@ -128,12 +128,12 @@ async def test_endless_gzip_without_output_ends() -> None:
         assert (await check(port)).output.endswith("200 OK Output: ")
 
 
-async def test_an_error_after_a_redirect_names_the_url_that_failed(server_tls: ssl.SSLContext) -> None:
+async def test_an_error_after_a_redirect_names_the_url_that_failed(http1_tls: ssl.SSLContext) -> None:
     async def redirected(location: str, dialer: Dialer | None = None) -> str:
         async with answering(f"HTTP/1.1 302 Found\r\nLocation: {location}\r\nContent-Length: 0\r\n\r\n".encode()) as port:
             return (await check(port, dialer)).output
 
-    async with answering(OK, ssl=server_tls) as secure:
+    async with answering(OK, ssl=http1_tls) as secure:
         output = await redirected(f"https://me:secret@127.0.0.1:{secure}/login?key=secret")
     assert output.startswith(f'Get "https://<hidden>@127.0.0.1:{secure}/login?key=<hidden>": tls: ')
     assert (await redirected("http://[bad/")).startswith('parse "http://[bad/": ')
@@ -162,13 +162,13 @@ async def test_an_endless_body_of_tiny_chunks_takes_limited_work(monkeypatch: py
 
 @pytest.mark.parametrize("run", [asyncio.run, uvloop.run])
 @pytest.mark.parametrize("kind", ["tcp", "http", "h2ping"])
-def test_tls_is_ended_properly(server_tls: ssl.SSLContext, kind: str, run: Any) -> None:
+def test_tls_is_ended_properly(http1_tls: ssl.SSLContext, kind: str, run: Any) -> None:
     def serve(listener: socket.socket) -> None:
         """Raises if the connection ends without close_notify."""
-        with server_tls.wrap_socket(listener.accept()[0], server_side=True, suppress_ragged_eofs=False) as connection:
+        with http1_tls.wrap_socket(listener.accept()[0], server_side=True, suppress_ragged_eofs=False) as connection:
             if kind != "tcp":
                 connection.recv(4096)
-                connection.sendall(OK if kind == "http" else frame(SETTINGS, flags=ACK) + frame(PING, flags=ACK, payload=OPAQUE))
+                connection.sendall(OK if kind == "http" else frame(SETTINGS) + frame(PING, flags=ACK, payload=b"rostra h"))
             while connection.recv(4096):
                 pass
 
