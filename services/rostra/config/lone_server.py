@@ -50,7 +50,8 @@ def guard_tokens(merged: Merged, diagnostics: Diagnostics, *, voters_expected: i
     denies = values["acl.enabled"] and values["acl.default_policy"] == "deny" and not values["acl.report_only"]
     if not (denies and values["server"] and "gossip" in values["roles"]) or diagnostics.is_partial or diagnostics.bad_paths:
         return False
-    if ip_address(values["serf_lan"]).is_loopback or values["tls.internal_rpc.cert_file"] or _has_gossip_key(merged):
+    has_secret = bool(values["tls.internal_rpc.cert_file"]) or _has_gossip_key(merged)
+    if has_secret or ip_address(values["serf_lan"]).is_loopback:
         return False
     if _is_lone(merged, voters_expected) and not _knows_other_servers(merged):
         diagnostics.warn("encrypt", f"this server accepts no second server, which would receive all tokens. To allow one, {_ADD_KEY}")
