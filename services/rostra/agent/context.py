@@ -95,12 +95,12 @@ class ProcessContext(Struct, frozen=True, kw_only=True):
 
     def node_record(self, settings: Settings) -> Node:
         """Returns the node's record for the catalog."""
-        identity = self.identity
+        identity, addresses = self.identity, settings.addresses
         return Node(
             name=identity.name,
             address=identity.address,
             id=identity.id,
-            tagged_addresses=tagged_addresses(identity.address, identity.wan_address) | settings.addresses.tagged,
+            tagged_addresses=addresses.additional | tagged_addresses(identity.address, identity.wan_address) | addresses.tagged,
             meta={**AGENT_META, **settings.identity.node_meta},
             locality=locality_of(settings.identity.region, settings.identity.zone),
         )

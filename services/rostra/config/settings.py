@@ -46,6 +46,8 @@ class Addresses(Group, frozen=True):
     advertise_wan: str
     tagged: dict[str, str]
     """The addresses that were given for one IP version, by their tags: ``lan_ipv4``, ``wan_ipv6``, ..."""
+    additional: dict[str, str]
+    """The setting ``tagged_addresses``: further addresses for the catalog, on which nothing listens."""
     serf_lan: str
     serf_wan: str
     client: tuple[str, ...]

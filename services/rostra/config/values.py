@@ -15,6 +15,7 @@ import socket
 from collections.abc import Callable, Iterable
 from typing import Any
 
+from rostra.common.model.addresses import without_node_name
 from rostra.common.model.secret import is_secret
 from rostra.common.net.listening import PATH_MAX, UNIX
 from rostra.common.programs.look_ups import is_look_up, read_look_up
@@ -326,8 +327,11 @@ def _host(key: Key, text: str) -> str:
         return read_look_up(text)
     if key.path == "etcd.endpoints" and "@" in text:  # no message may quote it
         raise ValueError("the address must not contain a user or password: set etcd.user and etcd.password_file")
-    if not is_template(text):
-        _split_port(without_scheme(text) if key.path == "etcd.endpoints" else text, needed=False)
+    if is_template(text):
+        return text
+    if key.path.startswith(("retry_join", "start_join")):
+        text = without_node_name(text)
+    _split_port(without_scheme(text) if key.path == "etcd.endpoints" else text, needed=False)
     return text
 
 

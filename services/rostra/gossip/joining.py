@@ -9,6 +9,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from rostra.common.model.addresses import without_node_name
 from rostra.common.model.servers import FIRST_START_S
 from rostra.common.programs.look_ups import LookUp
 from rostra.errors import BadRequest, Unavailable
@@ -47,8 +48,8 @@ def split(text: str, default_port: int) -> tuple[str, int]:
 
 
 async def resolve(text: str, default_port: int) -> list[Address]:
-    """Resolves ``text`` to all its addresses. Raises ``BadRequest`` if there is none."""
-    host, port = split(text, default_port)
+    """Resolves ``[NAME/]HOST[:PORT]`` to all its addresses. Raises ``BadRequest`` if there is none."""
+    host, port = split(without_node_name(text), default_port)
     try:
         found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError) as error:

@@ -215,3 +215,19 @@ def test_an_empty_bind_address_is_reported(problems: Callable[..., Any]) -> None
 
 def test_a_service_that_does_not_use_the_bind_address_accepts_an_empty_one(loaded: Callable[..., Any]) -> None:
     assert loaded(CLIENT, "-bind=", role="dns").settings.addresses.bind == ""
+
+
+def test_a_join_address_may_start_with_a_node_name(loaded: Callable[..., Any]) -> None:
+    join = loaded(CLIENT, "-retry-join=s1/10.0.0.1:8301", "-retry-join=s2/[fd00::2]:8301").settings.join
+    assert join.retry_join == ("10.0.0.1:8301", "[fd00::2]:8301")
+
+
+@pytest.mark.parametrize("address", ["10.0.0.0/8", "http://s1:8301", "/10.0.0.1", "s1/"])
+def test_a_network_or_a_url_is_no_join_address(problems: Callable[..., Any], address: str) -> None:
+    (problem,) = problems(CLIENT, f"-retry-join={address}")
+    assert address in problem
+
+
+def test_tagged_addresses_do_not_change_what_is_advertised(loaded: Callable[..., Any]) -> None:
+    addresses = loaded(CLIENT, '-hcl=tagged_addresses { vpn = "fd00::4" }').settings.addresses
+    assert (addresses.additional, addresses.tagged) == ({"vpn": "fd00::4"}, {})

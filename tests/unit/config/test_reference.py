@@ -23,6 +23,7 @@ KEYS = {
         default_query_time max_query_time partition pid_file primary_datacenter primary_gateways primary_gateways_interval protocol reap
         reconnect_timeout reconnect_timeout_wan reporting segment segments server server_rejoin_age_max read_replica session_ttl_min
         feature_gates federation_state_anti_entropy_sync_interval skip_leave_on_interrupt translate_wan_addrs use_streaming_backend watches
+        tagged_addresses
         acl_datacenter acl_default_policy acl_down_policy acl_agent_master_token acl_agent_token acl_enforce_version_8 acl_master_token
         acl_replication_token acl_token acl_ttl enable_acl_replication
         advertise_addr advertise_addr_ipv4 advertise_addr_ipv6 advertise_addr_wan advertise_addr_wan_ipv4 advertise_addr_wan_ipv6

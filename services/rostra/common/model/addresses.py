@@ -14,6 +14,15 @@ def host_port(host: str, port: int | str) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
+def without_node_name(address: str) -> str:
+    """Returns the ``HOST[:PORT]`` of a join address, which may start with ``NAME/``. As in Consul, the name is not checked.
+
+    A network such as ``10.0.0.0/8`` or a URL is returned whole, so that it fails as a host.
+    """
+    name, _, rest = address.partition("/")
+    return rest if name and rest and not rest.isdecimal() and "/" not in rest else address
+
+
 def same_host(one: str, other: str) -> bool:
     """Whether two texts denote the same host. Gossip writes an IPv6 address in its shortest form and without a zone, while an agent writes
     it as it was configured."""

@@ -17,8 +17,8 @@ ONE_POOL = f"{ENTERPRISE}; without it, all members see each other: remove it, or
 
 JOIN = (
     Key(WORKS, "retry_join", HOSTS, (),
-        "Address of a member to join, retried until it responds; repeatable. exec=COMMAND, provider=aws ... and provider=k8s ... discover "
-        "addresses (cloud auto-join).", flags=("retry-join",), field="join.retry_join"),
+        "Member to join, as [NAME/]HOST[:PORT], retried until it responds; repeatable. exec=COMMAND, provider=aws ... and provider=k8s ... "
+        "discover addresses (cloud auto-join).", flags=("retry-join",), field="join.retry_join"),
     Key(WORKS, "retry_interval", DURATION, 30.0, "Interval between join attempts.", flags=("retry-interval",),
         field="join.retry_interval_s"),
     Key(WORKS, "retry_max", INT, 0, "Maximum join attempts before the agent gives up; 0 for no limit.", flags=("retry-max",),
