@@ -72,6 +72,8 @@ class CoreConfig(Struct, frozen=True):
     compress: bool = True
     admit: Admit = admit_all
     """Returns why a member is not accepted into the pool, or an empty string."""
+    in_pool: Admit = admit_all
+    """Like ``admit``, for members of the other pool (LAN or WAN). A join fails because of them only if the peer is one itself."""
     votes_on_names: bool = False
     """Whether a conflict over this member's name starts a vote of the pool, after which the loser must stop."""
     stores_keys: bool = False
@@ -119,7 +121,14 @@ class Core:
         self._node_queue = BroadcastQueue(timing.retransmit_mult)
         self._serf_queues = SerfQueues(timing, envelope.packet_overhead)
         self.membership = Membership(
-            local, timing=timing, awareness=self.awareness, broadcasts=self._node_queue, rng=rng, admit=config.admit, same_node=same_id
+            local,
+            timing=timing,
+            awareness=self.awareness,
+            broadcasts=self._node_queue,
+            rng=rng,
+            admit=config.admit,
+            in_pool=config.in_pool,
+            same_node=same_id,
         )
         self._restored = RestoredCluster(self.membership)
         self.serf = SerfLayer(
@@ -340,10 +349,10 @@ class Core:
         self._merges.run(now)
         self._forward_events(now)
 
-    def _merge(self, remote: PushPull, *, ignore_old_events: bool) -> CooperativeTask[str]:
+    def _merge(self, remote: PushPull, *, ignore_old_events: bool, dialled: Address | None = None) -> CooperativeTask[str]:
         """Applies a push-pull. Returns an error text, or an empty string on success."""
         try:
-            yield from merge(remote, self.membership, self.serf, self.refused, ignore_old_events=ignore_old_events)
+            yield from merge(remote, self.membership, self.serf, self.refused, ignore_old_events=ignore_old_events, dialled=dialled)
         except WireError as error:
             self.refused[error.reason] += 1
             return str(error)
@@ -352,7 +361,7 @@ class Core:
 
     def _merge_response(self, exchange: int, response: PushPull) -> CooperativeTask[None]:
         known = self._exchanges[exchange]
-        error = yield from self._merge(response, ignore_old_events=known.ignore_old_events)
+        error = yield from self._merge(response, ignore_old_events=known.ignore_old_events, dialled=known.address)
         # Resuming the task passes in the current time.
         now = yield 0
         if known.kind is ExchangeKind.JOIN and not error:

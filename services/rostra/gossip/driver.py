@@ -25,6 +25,10 @@ from rostra.gossip.wire.errors import Reason, WireError
 from rostra.gossip.wire.messages import StreamMessage
 from rostra.gossip.wire.streams import StreamDecoder
 
+INVALID_RESPONSE: Final = "invalid response"
+NO_RESPONSE: Final = "connection closed without a response"
+TIMED_OUT: Final = "timed out waiting for a response"
+
 _INBOUND_STREAMS_MAX: Final = 128
 _OUTBOUND_STREAMS_MAX: Final = 64
 _BUFFERED_BYTES_MAX: Final = 64 * 1024 * 1024
@@ -159,7 +163,7 @@ class Driver:
     async def _dial(self, stream: OpenStream) -> None:
         self.counters["streams_opened"] += 1
         response: StreamMessage | None = None
-        error = "connection closed without a response"
+        error = NO_RESPONSE
         try:
             async with asyncio.timeout_at(stream.deadline):
                 reader, writer = await asyncio.open_connection(*stream.address.endpoint)
@@ -170,12 +174,12 @@ class Driver:
                 finally:
                     writer.transport.abort()
         except TimeoutError:
-            error = "timed out waiting for a response"
+            error = TIMED_OUT
         except OSError as problem:
             error = os.strerror(problem.errno) if problem.errno else str(problem)
         except WireError as refusal:
             self._core.refused[refusal.reason] += 1
-            error = f"invalid response: {refusal}"
+            error = f"{INVALID_RESPONSE}: {refusal}"
         finally:
             self._outbound_streams -= 1
         if response is None:

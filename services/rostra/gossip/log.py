@@ -5,6 +5,7 @@ from typing import Final
 
 from rostra.common.model.addresses import host_port
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind
+from rostra.common.model.servers import CONSUL_SERVER_ROLE
 from rostra.gossip.effects import CoreEvent, ExchangeDone, ExchangeKind
 from rostra.gossip.serf.departure import LeaveProgress
 from rostra.gossip.serf.query_responses import KeysChanged
@@ -29,8 +30,6 @@ _CHANGES: Final = {
 _BURST_LINES: Final = 2000
 _LINES_PER_S: Final = 50.0
 """Rate limit. Peers cause these lines, and forged messages can cause many. Lines beyond the limit are counted, not written."""
-
-_CONSUL_SERVER: Final = "consul"
 
 
 class PoolLog:
@@ -96,7 +95,7 @@ class PoolLog:
                 pass
 
     def _warn_of_consul(self, member: Member) -> None:
-        if self._warned_of_consul or member.tags.get("role") != _CONSUL_SERVER:
+        if self._warned_of_consul or member.tags.get("role") != CONSUL_SERVER_ROLE:
             return
         self._warned_of_consul = True
         _log.warning(

@@ -31,7 +31,7 @@ from rostra.gossip import transport
 from rostra.gossip.cluster_tracker import ClusterTracker, MemberProfile
 from rostra.gossip.core import Core, CoreConfig
 from rostra.gossip.discovery import DiscoverySettings, PoolDiscovery
-from rostra.gossip.driver import Driver
+from rostra.gossip.driver import INVALID_RESPONSE, NO_RESPONSE, TIMED_OUT, Driver
 from rostra.gossip.effects import CoreEvent, ExchangeDone
 from rostra.gossip.feed import Feed, FeedSubscription
 from rostra.gossip.joining import JoinResult, RetryJoin, resolve
@@ -101,6 +101,8 @@ class PoolConfig(Struct, frozen=True):
     versions: Versions = OURS
     admit: Admit = admit_all
     """Returns why a member is not accepted into the pool, or an empty string."""
+    in_pool: Admit = admit_all
+    """Like ``admit``, for members of the other pool (LAN or WAN). A join fails because of them only if the peer is one itself."""
     networks: Networks = ANYWHERE
     """Datagrams from other networks are rejected. Streams are not checked, because a host with several addresses may connect from any of
     them. ``admit`` checks the addresses that members advertise."""
@@ -248,6 +250,7 @@ class Pool:
             versions=config.versions,
             compress=config.compress,
             admit=config.admit,
+            in_pool=config.in_pool,
             votes_on_names=config.votes_on_names,
             stores_keys=config.storage is not None,
             incarnation=_first_incarnation(time.time()),
@@ -455,8 +458,14 @@ class Pool:
         except BadRequest as error:
             return JoinResult(text, str(error))
         errors = await asyncio.gather(*(self._exchange(address, ignore_old_events) for address in found))
-        problems = [f"{address}: {error}" for address, error in zip(found, errors, strict=True) if error]
+        problems = [self._describe_failure(address, error) for address, error in zip(found, errors, strict=True) if error]
         return JoinResult(text, "" if len(problems) < len(found) else "; ".join(problems))
+
+    def _describe_failure(self, address: Address, error: str) -> str:
+        """Adds this pool's port if another port was joined and did not respond with gossip, as the server port or the HTTP port."""
+        if address.port == self.address.port or not error.startswith((INVALID_RESPONSE, NO_RESPONSE, TIMED_OUT)):
+            return f"{address}: {error}"
+        return f"{address}: {error} (this agent's {self.config.pool.upper()} gossip port is {self.address.port})"
 
     async def _exchange(self, address: Address, ignore_old_events: bool) -> str:
         waiting: asyncio.Future[str] = asyncio.get_running_loop().create_future()

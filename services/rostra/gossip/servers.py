@@ -13,7 +13,7 @@ from typing import Final
 
 from rostra.common.model.addresses import host_port
 from rostra.common.model.members import Member, MemberChange, MemberStatus
-from rostra.common.model.servers import ROLE_TAG, SERVER_ROLE, is_server, server_address
+from rostra.common.model.servers import ROLE_TAG, SERVER_ROLE, WAN_PORT_TAG, is_server, port_in, server_address
 from rostra.errors import Resync
 from rostra.gossip.feed import FeedSubscription
 from rostra.gossip.network_faults import other_source
@@ -29,7 +29,6 @@ log = logging.getLogger("rostra.gossip")
 
 _FLOOD_INTERVAL_S: Final = 60.0
 _QUERY_TIMEOUT_S: Final = 2.0
-_WAN_PORT_TAG: Final = "wan_join_port"
 
 
 async def report_servers(pool: Pool) -> None:
@@ -114,14 +113,10 @@ def missing_in_wan(lan: Sequence[Member], wan: Sequence[Member], datacenter: str
     """Returns the WAN addresses of the alive servers of the LAN pool that are not alive in the WAN pool."""
     in_wan = {member.name for member in wan if member.status is MemberStatus.ALIVE}
     return [
-        host_port(member.address, member.tags[_WAN_PORT_TAG])
+        host_port(member.address, member.tags[WAN_PORT_TAG])
         for member in lan
         if member.status is MemberStatus.ALIVE
         and is_server(member.tags, datacenter)
-        and _is_port(member.tags.get(_WAN_PORT_TAG, ""))
+        and port_in(member.tags, WAN_PORT_TAG)
         and f"{member.name}.{datacenter}" not in in_wan
     ]
-
-
-def _is_port(text: str) -> bool:
-    return text.isascii() and text.isdecimal() and 0 < int(text) < 65536

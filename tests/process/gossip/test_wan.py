@@ -50,5 +50,5 @@ def test_a_client_is_kept_out_of_the_wan_pool(agents: Site) -> None:
     server.sees(c1="alive")
     code, said = try_cli(server, "join", "-wan", client.lan)
     assert code == 1
-    assert re.search("is not a server role|does not end with its datacenter", said), "either member of the client's list may come first"
+    assert "this is a LAN gossip port: join the WAN port of a server" in said
     assert server.members(wan=True) == {"s1.dc1": "alive"}

@@ -18,7 +18,18 @@ from rostra.common.access.modes import NODE_TAG
 from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.model.admission import ADMISSION_TAG
 from rostra.common.model.identity import Identity
-from rostra.common.model.servers import BOOTSTRAP_TAG, CLIENT_ROLE, DEV_JOIN_TAG, ENGINE_TAG, ETCD, EXPECT_TAG, ROLE_TAG, SERVER_ROLE
+from rostra.common.model.servers import (
+    BOOTSTRAP_TAG,
+    CLIENT_ROLE,
+    DEV_JOIN_TAG,
+    ENGINE_TAG,
+    ETCD,
+    EXPECT_TAG,
+    LAN_PORT_TAG,
+    ROLE_TAG,
+    SERVER_ROLE,
+    WAN_PORT_TAG,
+)
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.text.durations import format_duration
 from rostra.config import Settings
@@ -30,7 +41,16 @@ from rostra.gossip.pool import PoolConfig
 from rostra.gossip.role import GossipRole
 from rostra.gossip.serf.members import RECONNECT_TIMEOUT_TAG
 from rostra.gossip.storage import PoolStorage
-from rostra.gossip.swim.admission import all_of, from_networks, named_by_datacenter, no_other_server, same_datacenter, servers_only, within
+from rostra.gossip.swim.admission import (
+    all_of,
+    from_networks,
+    lan_members,
+    no_other_server,
+    same_datacenter,
+    servers_only,
+    wan_members,
+    within,
+)
 from rostra.gossip.swim.timing import DEV, LAN, WAN, Timing
 from rostra.gossip.wire.keyring import decode_key
 from rostra.v1.gossip_pb2_grpc import add_GossipServiceServicer_to_server
@@ -70,7 +90,7 @@ def pool_configs(settings: Settings, identity: Identity, data: Path | None) -> l
     lan = _lan(settings, identity, data)
     pools = [lan, _wan(lan, settings, identity, data)] if identity.server and settings.ports.serf_wan > 0 else [lan]
     if settings.server.stays_alone:
-        return [replace(pool, admit=all_of(pool.admit, no_other_server(identity.datacenter, SERVER_ROLE))) for pool in pools]
+        return [replace(pool, admit=all_of(pool.admit, no_other_server(identity.datacenter))) for pool in pools]
     return pools
 
 
@@ -87,7 +107,7 @@ def gossip_tags(settings: Settings, identity: Identity) -> dict[str, str]:
     }
     if identity.server:
         tags["port"] = str(settings.ports.server)
-        tags["wan_join_port"] = str(settings.ports.serf_wan)
+        tags[WAN_PORT_TAG] = str(settings.ports.serf_wan)
         if settings.admission.issues:
             tags[ADMISSION_TAG] = f"{settings.ports.admission}:{NodeKeys(settings).authority_name()}"
         if settings.etcd.is_on:
@@ -138,6 +158,7 @@ def _lan(settings: Settings, identity: Identity, data: Path | None) -> PoolConfi
         verify_incoming=gossip.encrypt_verify_incoming,
         verify_outgoing=gossip.encrypt_verify_outgoing,
         admit=all_of(same_datacenter(identity.datacenter), from_networks(networks)),
+        in_pool=lan_members,
         networks=networks,
         start_join=join.start_join,
         retry_join=_retry(join.retry_join, join.retry_interval_s, join.retry_max, voters),
@@ -160,9 +181,10 @@ def _wan(lan: PoolConfig, settings: Settings, identity: Identity, data: Path | N
         bind_host=host_for_agents(settings.addresses.serf_wan, settings, identity),
         bind_port=settings.ports.serf_wan,
         advertise_host=identity.wan_address,
-        tags=gossip_tags(settings, identity),
+        tags=gossip_tags(settings, identity) | {LAN_PORT_TAG: str(settings.ports.serf_lan)},
         timing=_timing(DEV if settings.dev else WAN, gossip.wan, join.reconnect_timeout_wan_s),
-        admit=all_of(servers_only(frozenset({SERVER_ROLE})), named_by_datacenter(), from_networks(networks)),
+        admit=all_of(servers_only(frozenset({SERVER_ROLE})), from_networks(networks)),
+        in_pool=wan_members,
         networks=networks,
         start_join=join.start_join_wan,
         retry_join=_retry(join.retry_join_wan, join.retry_interval_wan_s, join.retry_max_wan),

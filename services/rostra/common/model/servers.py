@@ -17,6 +17,11 @@ from rostra.common.model.members import Member, MemberStatus
 ROLE_TAG: Final = "role"
 SERVER_ROLE: Final = "rostra"
 CLIENT_ROLE: Final = "rostra-client"
+CONSUL_SERVER_ROLE: Final = "consul"
+WAN_PORT_TAG: Final = "wan_join_port"
+"""The WAN gossip port of a server, or -1 if it has none."""
+LAN_PORT_TAG: Final = "lan_join_port"
+"""In the WAN pool, the LAN gossip port of a server."""
 CLUSTER_TAG: Final = "cluster"
 """The cluster that a member of the LAN pool belongs to. It is empty on a server that does not know its cluster yet."""
 RESTORED_TAG: Final = "was"
@@ -87,6 +92,12 @@ def host_in(member: Member, tag: str) -> str:
     """Returns the IP address in this tag, or else the member's address. Any other text is ignored, so that a tag cannot name a unix
     socket."""
     return (reachable_ip(member.tags[tag]) if tag in member.tags else "") or member.address
+
+
+def port_in(tags: Mapping[str, str], tag: str) -> int:
+    """Returns the port in this tag, or 0 if there is no valid one."""
+    text = tags.get(tag, "")
+    return int(text) if text.isascii() and text.isdecimal() and int(text) < 65536 else 0
 
 
 def server_address(member: Member) -> str:

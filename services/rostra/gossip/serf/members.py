@@ -304,8 +304,17 @@ class SerfMembers:
         name, status = record.member.name, record.member.status
         if status not in _GONE or name == self._local_name:
             return False
+        if self._is_recalled_double(record.member):
+            return True
         retention_s = self._reconnect_timeout_s(record.member) if status is MemberStatus.FAILED else self._timing.tombstone_timeout_s
         return now - record.since > retention_s or self._prune_after.get(name, math.inf) <= now
+
+    def _is_recalled_double(self, member: Member) -> bool:
+        """Whether this recalled member is an alive server under its WAN name. A leader of an earlier version may have registered it so."""
+        if not member.is_recalled:
+            return False
+        server = self.member(member.name.removesuffix(f".{member.tags.get('dc')}"))
+        return server is not None and server.status is MemberStatus.ALIVE and server.tags.get("id") == member.tags.get("id")
 
     def _reconnect_timeout_s(self, member: Member) -> float:
         """The time after which a failed member is removed. A member can set its own in a tag, for example if it will never return."""

@@ -13,12 +13,14 @@ from typing import Final
 
 from rostra.gossip.serf.serf import SerfLayer
 from rostra.gossip.swim.membership import Membership
+from rostra.gossip.wire.address import Address
 from rostra.gossip.wire.errors import Reason, WireError
 from rostra.gossip.wire.messages import PushPull, Row, RowState, decode_row
 from rostra.gossip.wire.serf_messages import serf_state_steps
 from rostra.gossip.wire.work_queue import GROUP, CooperativeTask
 
 _DECODING_COST: Final = 10
+_CHECKING_COST: Final = 10
 _APPLYING_COST: Final = 30
 
 _KINDS_MAX: Final = 256
@@ -31,11 +33,20 @@ def size(remote: PushPull) -> int:
 
 
 def merge(
-    remote: PushPull, membership: Membership, serf: SerfLayer, refused: Counter[Reason], *, ignore_old_events: bool
+    remote: PushPull,
+    membership: Membership,
+    serf: SerfLayer,
+    refused: Counter[Reason],
+    *,
+    ignore_old_events: bool,
+    dialled: Address | None = None,
 ) -> CooperativeTask[None]:
-    """Applies a push-pull. Raises ``WireError`` before any change if the two pools are not compatible."""
+    """Applies a push-pull. Raises ``WireError`` before any change if the two pools are not compatible. ``dialled`` is the address of the
+    peer if this member has opened the stream."""
     now = yield 0
     changed_rows = yield from _new_rows(remote, membership, refused)
+    if remote.join:
+        changed_rows = yield from _admitted_rows(remote, changed_rows, membership, refused, dialled)
     if remote.user_state:
         # Intents first, so that a member that left gracefully is reported as left, not briefly as failed.
         try:
@@ -64,8 +75,6 @@ def _new_rows(remote: PushPull, membership: Membership, refused: Counter[Reason]
             except WireError as error:  # one invalid row must not prevent the other members from being merged
                 refused[error.reason] += 1
                 continue
-            if remote.join:
-                membership.check_admitted(row)
             kinds.setdefault((row.versions, row.state), row)
             changed_rows.append(row)
         if len(kinds) > _KINDS_MAX:
@@ -73,3 +82,32 @@ def _new_rows(remote: PushPull, membership: Membership, refused: Counter[Reason]
         yield len(group) + _DECODING_COST * len(unknown)
     membership.check_versions(kinds.values())
     return changed_rows
+
+
+def _admitted_rows(
+    remote: PushPull, rows: list[Row], membership: Membership, refused: Counter[Reason], dialled: Address | None
+) -> CooperativeTask[list[Row]]:
+    """Checks the new rows of a join, and returns those of our own pool (LAN or WAN).
+
+    A peer lists itself, so it is in the other pool if all its members are. If only some are, it has accepted them by mistake, as earlier
+    versions do. It must stay joinable, so those rows are skipped.
+    """
+    own: list[Row] = []
+    foreign: list[Row] = []
+    for row in rows:
+        yield _CHECKING_COST
+        (foreign if membership.other_pool(row) else own).append(row)
+    if foreign and len(foreign) == len(remote.rows):
+        raise WireError(Reason.NOT_ADMITTED, membership.other_pool(_peer_among(foreign, dialled)))
+    for row in own:
+        yield _CHECKING_COST
+        membership.check_admitted(row)
+    refused.update(Reason.NOT_ADMITTED for _ in foreign)
+    return own
+
+
+def _peer_among(rows: list[Row], dialled: Address | None) -> Row:
+    """Returns the row that is most likely the peer's own. A host with several addresses may advertise another than the dialled one."""
+    if dialled is None:
+        return rows[0]
+    return max(rows, key=lambda row: (row.port == dialled.port, Address(row.ip, row.port).host == dialled.host))

@@ -2,18 +2,24 @@
 
 A LAN pool has the members of one datacenter; the WAN pool has only servers. Rules check only tags and addresses. A LAN pool also accepts
 members without rostra's tags (plain Serf agents). They are harmless: only members with rostra's tags are ever treated as servers.
+
+A server is a member of both pools, with one node ID and one key. ``lan_members`` and ``wan_members`` keep the two apart.
 """
 
 import ipaddress
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
+from rostra.common.model.servers import CLUSTER_TAG, CONSUL_SERVER_ROLE, LAN_PORT_TAG, ROLE_TAG, SERVER_ROLE, WAN_PORT_TAG, port_in
 from rostra.gossip.swim.membership import Admit
 from rostra.gossip.wire.address import Address
 from rostra.gossip.wire.tags import decode_tags
 
 type Networks = Callable[[bytes], bool]
 """Returns whether an IP address (4 or 16 bytes, as on the wire) is in one of the networks."""
+
+_DEFAULT_LAN_PORT: Final = 8301
+_DEFAULT_WAN_PORT: Final = 8302
 
 
 def same_datacenter(datacenter: str) -> Admit:
@@ -36,25 +42,47 @@ def servers_only(server_roles: frozenset[str]) -> Admit:
     return admit
 
 
-def no_other_server(datacenter: str, server_role: str) -> Admit:
+def no_other_server(datacenter: str) -> Admit:
     """Refuses the other servers of this datacenter, for a server that cannot authenticate them."""
 
     def admit(name: str, address: Address, meta: bytes) -> str:
         tags = decode_tags(meta)
-        is_server = tags.get("role") == server_role and tags.get("dc", datacenter) == datacenter
+        is_server = tags.get(ROLE_TAG) == SERVER_ROLE and tags.get("dc", datacenter) == datacenter
         return "a second server would receive all tokens: set a gossip key on every agent first" if is_server else ""
 
     return admit
 
 
-def named_by_datacenter() -> Admit:
-    """Accepts names of the form NODE.DATACENTER, for the WAN pool. This keeps out the members of a LAN pool that was joined by mistake."""
+def lan_members(name: str, address: Address, meta: bytes) -> str:
+    """Accepts all but the members of a WAN pool. The reason is for an operator who has joined this member."""
+    tags = decode_tags(meta)
+    if not _is_wan_member(name, address, tags):
+        return ""
+    port = port_in(tags, LAN_PORT_TAG) or f"({_DEFAULT_LAN_PORT} by default)"
+    return f"this is a WAN gossip port: join the LAN port {port} instead"
 
-    def admit(name: str, address: Address, meta: bytes) -> str:
-        datacenter = decode_tags(meta).get("dc", "")
-        return "" if datacenter and name.endswith(f".{datacenter}") else f"its name does not end with its datacenter {datacenter!r}"
 
-    return admit
+def wan_members(name: str, address: Address, meta: bytes) -> str:
+    """Accepts only the members of a WAN pool. The reason is for an operator who has joined this member."""
+    tags = decode_tags(meta)
+    if _is_wan_member(name, address, tags):
+        return ""
+    port = port_in(tags, WAN_PORT_TAG) or f"of a server ({_DEFAULT_WAN_PORT} by default)"
+    return f"this is a LAN gossip port: join the WAN port {port} instead"
+
+
+def _is_wan_member(name: str, address: Address, tags: Mapping[str, str]) -> bool:
+    """Whether this is a server named NODE.DATACENTER at its WAN port.
+
+    No condition is enough alone: ``edge.dc1`` is a valid node name, and 8302 a valid LAN port. Both pools may even use one port, on two
+    addresses, but only in the LAN pool does a server announce its cluster. Consul does not announce its WAN port in the WAN pool.
+    """
+    return (
+        tags.get(ROLE_TAG) in (SERVER_ROLE, CONSUL_SERVER_ROLE)
+        and name.endswith(f".{tags.get('dc')}")
+        and tags.get(WAN_PORT_TAG, str(_DEFAULT_WAN_PORT)) == str(address.port)
+        and CLUSTER_TAG not in tags
+    )
 
 
 def within(networks: Sequence[str]) -> Networks:

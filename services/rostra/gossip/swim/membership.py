@@ -136,6 +136,7 @@ class Membership:
         broadcasts: BroadcastQueue,
         rng: random.Random,
         admit: Admit = admit_all,
+        in_pool: Admit = admit_all,
         same_node: SameNode = never_same_node,
     ) -> None:
         self.is_leaving = False
@@ -146,6 +147,7 @@ class Membership:
         self._broadcasts = broadcasts
         self._rng = rng
         self._admit = admit
+        self._in_pool = in_pool
         self._same_node = same_node
         self._nodes: dict[str, Node] = {}
         self._rows: dict[bytes, NodeState] = {}
@@ -315,6 +317,10 @@ class Membership:
         if row.state in _LIVING:
             self._check_admitted(row.name, Address(row.ip, row.port), row.meta)
 
+    def other_pool(self, row: Row) -> str:
+        """Returns which port to join instead if this member belongs to the other pool (LAN or WAN), or else an empty string."""
+        return self._in_pool(row.name, Address(row.ip, row.port), row.meta)
+
     def on_row(self, row: Row, now: float) -> None:
         """Applies one row of a push-pull. A member that is dead there only becomes suspect here, so that the view of one peer alone never
         declares a member dead."""
@@ -441,6 +447,8 @@ class Membership:
         if len(message.meta) > limits.FOREIGN_META_BYTES:
             raise WireError(Reason.OVERSIZED, "meta")
         versions = Versions.parse(message.versions)
+        if other_pool := self._in_pool(message.node, address, message.meta):
+            raise WireError(Reason.NOT_ADMITTED, other_pool)
         if message.node != self._name:
             self._check_admitted(message.node, address, message.meta)
         return versions

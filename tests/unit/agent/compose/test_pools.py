@@ -80,7 +80,7 @@ def test_each_pool_lets_in_whom_it_should() -> None:
     assert not lan.networks(bytes((10, 0, 1, 9)))
     assert admits(wan, "x.dc2", Address(bytes((10, 0, 1, 9)), 1), role="rostra", dc="dc2")
     assert not admits(wan, "x.dc2", role="consul", dc="dc2")
-    assert not admits(wan, "x", role="rostra", dc="dc2")
+    assert wan.in_pool("x", SOMEWHERE, encode_tags({"role": "rostra", "dc": "dc2"}))
 
 
 def test_encryption_and_files(tmp_path: Path) -> None:

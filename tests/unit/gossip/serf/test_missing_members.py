@@ -116,3 +116,13 @@ def test_a_pool_without_servers_tries_each_of_them_a_few_times_in_every_round(cl
     members.on_gone(server, 0.0)
     draws = 5000
     assert 2 < sum(members.choose_failed() is not None for _ in range(draws)) * clients / draws < 4.5
+
+
+def test_a_server_that_the_catalog_has_under_its_wan_name_is_forgotten_once_it_is_alive() -> None:
+    members, tags = SerfMembers("me", LAN, random.Random(1)), {"role": "rostra", "dc": "dc1", "id": "1"}
+    members.recall("s1.dc1", ADDRESS, tags, 0.0)
+    members.recall("s2.dc1", ADDRESS, tags | {"id": "another node"}, 0.0)
+    assert members.tick(1.0, lambda name: True) == []
+    for name in ("s1", "s2"):
+        members.on_joined(Node(name, ADDRESS, encode_tags(tags), OURS, 1, NodeState.ALIVE, 2.0), 2.0)
+    assert members.tick(3.0, lambda name: True) == ["s1.dc1"]

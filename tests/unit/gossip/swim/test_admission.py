@@ -4,7 +4,7 @@ import ipaddress
 
 import pytest
 
-from rostra.gossip.swim.admission import ANYWHERE, all_of, from_networks, named_by_datacenter, same_datacenter, servers_only, within
+from rostra.gossip.swim.admission import ANYWHERE, all_of, from_networks, lan_members, same_datacenter, servers_only, wan_members, within
 from rostra.gossip.wire.address import Address
 from rostra.gossip.wire.tags import encode_tags
 
@@ -36,8 +36,33 @@ def test_all_rules_must_hold_and_the_first_that_does_not_says_why() -> None:
     assert "'dc2'" in rule("x", outside, encode_tags({"dc": "dc2"}))
 
 
-def test_in_the_wan_pool_a_name_ends_with_its_datacenter() -> None:
-    rule, home, meta = named_by_datacenter(), Address(bytes([10, 0, 0, 1]), 1), encode_tags({"dc": "dc1"})
-    assert rule("s1.dc1", home, meta) == ""
-    assert "does not end with its datacenter" in rule("s1", home, meta)
-    assert rule("s1.dc2", home, meta) != ""
+SERVER = {"role": "rostra", "dc": "dc1", "wan_join_port": "8302"}
+
+
+@pytest.mark.parametrize(
+    ("name", "port", "tags", "is_wan"),
+    [
+        ("s1.dc1", 8302, SERVER, True),
+        ("s1.dc1", 9302, SERVER | {"wan_join_port": "9302"}, True),
+        ("s1.dc1", 8302, {"role": "consul", "dc": "dc1"}, True),
+        ("s1", 8301, SERVER, False),
+        ("s1.dc2", 8302, SERVER, False),
+        ("edge.dc1", 8301, SERVER, False),
+        ("edge.dc1", 8302, SERVER | {"wan_join_port": "-1"}, False),
+        ("edge.dc1", 8302, SERVER | {"cluster": ""}, False),  # both pools on one port, at two addresses
+        ("edge.dc1", 8302, {"role": "rostra-client", "dc": "dc1"}, False),
+        ("edge.dc1", 8301, {"role": "consul", "dc": "dc1"}, False),
+        ("serf", 8302, {}, False),
+    ],
+)
+def test_a_member_belongs_to_exactly_one_pool(name: str, port: int, tags: dict[str, str], is_wan: bool) -> None:
+    member = name, Address(bytes([10, 0, 0, 1]), port), encode_tags(tags)
+    assert (not wan_members(*member), not lan_members(*member)) == (is_wan, not is_wan)
+
+
+def test_the_reason_names_the_right_port_or_else_the_default() -> None:
+    wan, lan = Address(bytes([10, 0, 0, 1]), 8302), Address(bytes([10, 0, 0, 1]), 8301)
+    assert "LAN port 9301 " in lan_members("s1.dc1", wan, encode_tags(SERVER | {"lan_join_port": "9301"}))
+    assert "LAN port (8301 by default)" in lan_members("s1.dc1", wan, encode_tags(SERVER))
+    assert "WAN port 8302 " in wan_members("s1", lan, encode_tags(SERVER))
+    assert "WAN port of a server (8302 by default)" in wan_members("s1", lan, encode_tags(SERVER | {"wan_join_port": "-1"}))
