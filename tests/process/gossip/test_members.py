@@ -193,3 +193,17 @@ def test_foreign_bytes_at_the_server_port_end_the_connection_at_once_and_each_pe
     server.sees(c1="failed")
     named = [line for line in server.process.lines if "refused a connection to the server port" in line]
     assert len(named) == len(peers), named
+
+
+def test_the_catalog_has_the_version_and_the_tagged_addresses_of_a_server(agents: Site) -> None:
+    server = agents.server("s1", '-hcl=tagged_addresses { vpn = "10.8.0.4" lan = "10.9.9.9" }').serves()
+    (entry,) = eventually(lambda: json(server.api.get("/v1/catalog/service/consul")), 10, "the service consul")
+    assert entry["TaggedAddresses"] == {"vpn": "10.8.0.4"} | dict.fromkeys(("lan", "lan_ipv4", "wan", "wan_ipv4"), server.host)
+    assert entry["ServiceMeta"] == {
+        "version": json(server.api.get("/v1/agent/self"))["Member"]["Tags"]["build"].partition(":")[0],
+        "raft_version": "3",
+        "non_voter": "false",
+        "serf_protocol_current": "2",
+        "serf_protocol_min": "1",
+        "serf_protocol_max": "5",
+    }

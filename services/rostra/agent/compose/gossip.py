@@ -118,8 +118,8 @@ def gossip_tags(settings: Settings, identity: Identity) -> dict[str, str]:
             tags[BOOTSTRAP_TAG] = "1"
         elif settings.server.bootstrap_expect > 1:
             tags[EXPECT_TAG] = str(settings.server.bootstrap_expect)
-    if settings.acl.enabled and not settings.acl.report_only:
-        tags[NODE_TAG] = "1"
+    if settings.acl.enabled:
+        tags[NODE_TAG] = "report" if settings.acl.report_only else "1"
     if settings.join.advertise_reconnect_timeout_s:
         tags[RECONNECT_TIMEOUT_TAG] = format_duration(settings.join.advertise_reconnect_timeout_s)
     return tags

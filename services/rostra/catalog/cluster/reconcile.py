@@ -16,6 +16,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.catalog.store.store import Store, fold
+from rostra.common.access.modes import NODE_TAG
 from rostra.common.model.catalog import (
     CONSUL_SERVICE,
     OUTDATED_CHECK,
@@ -164,14 +165,14 @@ def _reconcile_alive(store: Store, member: Member, datacenter: str) -> Reconcili
     """Returns the change that registers a living member, if one is needed. Its ``serfHealth`` is critical if nothing runs its checks."""
     old = store.nodes.get(fold(member.name))
     node = _node_from_member(old, member)
-    service = consul_service(int(member.tags["port"])) if is_server(member.tags, datacenter) else None
+    service = consul_service(int(member.tags["port"]), member.tags.get("build", "")) if is_server(member.tags, datacenter) else None
     is_known = old is not None and (old.name, old.id, old.address) == (node.name, node.id, node.address)
     kind, check = ReconciliationKind.ALIVE, _serf_health(member.name, HealthStatus.PASSING, ALIVE_OUTPUT)
     # ``AWAITS_TAG`` means that gossip has started, but the node's health checker has not reported yet.
     stays_critical = AWAITS_TAG in member.tags and _health(store, member.name) is HealthStatus.CRITICAL
     if stays_critical or "local" in down_roles(member.tags):
         kind, check = ReconciliationKind.UNCHECKED, _serf_health(member.name, HealthStatus.CRITICAL, UNCHECKED_OUTPUT)
-    if is_known and _is_stored(store, check) and (service is None or _has_service(store, member.name, service)):
+    if is_known and _is_stored(store, check) and (service is None or _has_service(store, member, service)):
         return None
     # Its agent may register the node, with its metadata, before this command is applied. That registration must stay.
     skip_node_update = is_known or old is None
@@ -287,8 +288,12 @@ def _serf_health(node: str, status: HealthStatus, output: str) -> Check:
     return Check(node=node, check_id=SERF_HEALTH, name=HEALTH_NAME, status=status, output=output)
 
 
-def _has_service(store: Store, name: str, wanted: Service) -> bool:
-    """Whether the node has this service. Only name and port are compared: other agents find servers by them, and the node's agent may
-    change the rest."""
-    service = store.services.get((fold(name), fold(CONSUL_SERVICE)))
-    return service is not None and (service.name, service.port) == (wanted.name, wanted.port)
+def _has_service(store: Store, member: Member, wanted: Service) -> bool:
+    """Whether the member's node has this service. Name and port are compared, because other agents find servers by them.
+
+    Without access control, the node's agent maintains the rest. It may have another version, and the two would overwrite each other.
+    """
+    service = store.services.get((fold(member.name), fold(CONSUL_SERVICE)))
+    if service is None or (service.name, service.port) != (wanted.name, wanted.port):
+        return False
+    return NODE_TAG not in member.tags or service.meta == wanted.meta

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 NODE_TAG: Final = "acls"
-"""A gossip member has this tag, with the value 1, if the process with its gossip role enforces access control."""
+"""A gossip member has this tag if the process with its gossip role has access control: ``1`` if it enforces it, and else ``report``."""
 CHOOSE_POLICY: Final = (
     'set acl { default_policy = "allow" } to keep serving requests that no rule covers, or acl { default_policy = "deny" } to refuse them'
 )

@@ -13,6 +13,7 @@ from msgspec import Struct
 from rostra.common.model.addresses import host_port, reachable_ip
 from rostra.common.model.catalog import CONSUL_SERVICE, Service
 from rostra.common.model.members import Member, MemberStatus
+from rostra.version import VERSION, as_consul
 
 ROLE_TAG: Final = "role"
 SERVER_ROLE: Final = "rostra"
@@ -134,9 +135,20 @@ def is_rostra_agent(tags: Mapping[str, str], datacenter: str) -> bool:
     return tags.get(ROLE_TAG) in (SERVER_ROLE, CLIENT_ROLE) and tags.get("dc") == datacenter
 
 
-def consul_service(server_port: int) -> Service:
-    """Returns the service on every server's node. The leader and the server itself both register it, so both must use this function."""
-    return Service(id=CONSUL_SERVICE, name=CONSUL_SERVICE, port=server_port)
+def consul_service(server_port: int, version: str = VERSION) -> Service:
+    """Returns the service on every server's node. The leader and the server itself both register it, so both must use this function.
+
+    The metadata has Consul's keys. Every server is meant to vote, and speaks the protocol versions that Consul announces.
+    """
+    meta = {
+        "non_voter": "false",
+        "raft_version": "3",
+        "serf_protocol_current": "2",
+        "serf_protocol_max": "5",
+        "serf_protocol_min": "1",
+        "version": as_consul(version),
+    }
+    return Service(id=CONSUL_SERVICE, name=CONSUL_SERVICE, port=server_port, meta=meta)
 
 
 def tagged_addresses(address: str, wan_address: str = "") -> dict[str, str]:

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 
+import pytest
 from msgspec.structs import replace
 
 from rostra.catalog.cluster.reconcile import Reconciliation, ReconciliationKind, departures_first, reconcile
@@ -190,3 +191,13 @@ def test_the_failure_of_the_old_name_does_not_bring_it_back() -> None:
         book.ok(change.command)
     assert book.node("old") is None
     assert book.check("new", "serfHealth").status is HealthStatus.PASSING
+
+
+@pytest.mark.parametrize(("tags", "version"), [({}, "0.12.0"), ({"acls": "1"}, "0.13.0"), ({"acls": "report"}, "0.13.0")])
+def test_the_leader_updates_the_version_of_a_server_only_if_its_agent_does_not(tags: dict[str, str], version: str) -> None:
+    book = settled_book(member("s", server=True, build="0.12.0", **tags))
+    upgraded = member("s", server=True, build="0.13.0", **tags)
+    for change in decide(book, upgraded):
+        book.ok(change.command)
+    assert book.service("s", "consul").meta.get("version", "").endswith(f"+rostra.{version}")
+    assert not decide(book, upgraded)
