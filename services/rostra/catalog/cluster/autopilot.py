@@ -329,7 +329,7 @@ class Autopilot:
             try:
                 await self._tick()
             except RostraError as error:
-                self._log_once(f"failed to change raft membership: {error}")
+                self._log_once("failed to change raft membership: %s", str(error))
             await next_beat(INTERVAL_S)
 
     async def state(self) -> AutopilotState:
@@ -394,7 +394,7 @@ class Autopilot:
         if change is None:
             self._logged.clear()
             return
-        self._log_once(f"{change.kind.value}: {change.member.node_name} ({change.reason})")
+        self._log_once("%s: %s (%s)", change.kind.value, change.member.node_name, change.reason)
         act = {
             ChangeKind.ADD: self._consensus.add_learner,
             ChangeKind.MOVE: self._consensus.add_learner,
@@ -413,10 +413,10 @@ class Autopilot:
             if alive and not is_lost(member):
                 self._stable_since[member_key(member)] = before.get(member_key(member), now)
 
-    def _log_once(self, line: str) -> None:
+    def _log_once(self, message: str, *arguments: str) -> None:
         """Logs a line only once, until no change is due. A failed change is retried every tick, and usually fails for the same reason."""
-        if line not in self._logged:
+        if (line := message % arguments) not in self._logged:
             if len(self._logged) >= MAX_LOGGED:
                 self._logged.clear()
             self._logged.add(line)
-            log.info("%s", line)
+            log.info(message, *arguments)

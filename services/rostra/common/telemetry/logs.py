@@ -42,6 +42,9 @@ LEVELS: Final = {
 }
 _NAMES: Final = {number: f"[{name.upper()}]" for name, number in LEVELS.items()}
 _STANDARD: Final = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
+_NEEDS_QUOTES: Final = re.compile(r'[ "=\\]')
+_ESCAPES_IN_VALUE: Final = str.maketrans({"\\": r"\\", '"': r"\""})
+_ESCAPES_IN_MESSAGE: Final = _ESCAPES_IN_VALUE | str.maketrans({"=": r"\="})
 
 is_synchronous = False
 """Whether lines are written without threads. ``rostra.testing`` sets it, because its users read an agent's log right after an action."""
@@ -69,9 +72,21 @@ def _fields(record: logging.LogRecord) -> dict[str, Any]:
 
 
 def _quoted(value: object) -> str:
-    """Formats the value of a field. ``true``, ``false`` and ``none`` are spelled as in ``rostra info``."""
+    """Formats the value of a field as logfmt does. ``true``, ``false`` and ``none`` are spelled as in ``rostra info``."""
     text = str(value).lower() if value is None or isinstance(value, bool) else without_credentials(str(value))
-    return f'"{text}"' if not text or " " in text or '"' in text else text
+    if text and text.isprintable() and not _NEEDS_QUOTES.search(text):
+        return text
+    return f'"{text.translate(_ESCAPES_IN_VALUE)}"'
+
+
+def _text_message(record: logging.LogRecord) -> str:
+    """Returns the message, with its arguments escaped so that a name in it cannot pass for a field.
+
+    The message ``%s`` stays as it is: its argument is a whole sentence, which may advise a flag or a setting.
+    """
+    if not record.args or not isinstance(record.args, tuple) or record.msg == "%s":
+        return record.getMessage()
+    return str(record.msg) % tuple(each.translate(_ESCAPES_IN_MESSAGE) if isinstance(each, str) else each for each in record.args)
 
 
 def text_line(unix_time_s: float, level: int, logger: str, message: str, fields: Iterable[tuple[str, object]]) -> str:
@@ -106,7 +121,7 @@ class TextFormatter(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         if isinstance(record, FormattedLines):
             return str(record.msg)
-        line = text_line(record.created, record.levelno, record.name, record.getMessage(), _fields(record).items())
+        line = text_line(record.created, record.levelno, record.name, _text_message(record), _fields(record).items())
         return f"{line}\n{_traceback(self, record)}" if record.exc_info else line
 
 

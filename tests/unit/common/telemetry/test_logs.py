@@ -3,6 +3,7 @@
 import json
 import logging
 import os
+import re
 import stat
 from pathlib import Path
 
@@ -44,7 +45,7 @@ def test_json_has_the_fields_beside_consuls_keys(capsys: pytest.CaptureFixture[s
 def test_what_others_call_themselves_stays_within_its_line(capsys: pytest.CaptureFixture[str]) -> None:
     logs.configure("info")
     logging.getLogger("rostra.gossip").info("member joined", extra={"member": "a\nb\x1b[2J\u202e", "node": "é\ud800"})
-    assert capsys.readouterr().out[23:] == "Z [INFO]  gossip: member joined: member=a\\nb\\x1b[2J\\u202e node=é\\ud800\n"
+    assert capsys.readouterr().out[23:] == 'Z [INFO]  gossip: member joined: member="a\\nb\\x1b[2J\\u202e" node="é\\ud800"\n'
 
 
 def test_json_takes_what_utf_8_or_64_bits_cannot_hold(capsys: pytest.CaptureFixture[str]) -> None:
@@ -132,3 +133,37 @@ def test_no_line_has_credentials(capsys: pytest.CaptureFixture[str], as_json: bo
     for text in (capsys.readouterr().out, *tap.take()[0]):
         assert "ValueError: <hidden> is no metadata for http://<hidden>@h/" in text
         assert "pw" not in text
+
+
+NAMES = ['web" from=10.9.9.9 note="x', "web\\", 'a\\" from=10.9.9.9', "from=10.9.9.9", "a: from=10.9.9.9", "a\\nb"]
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_a_name_adds_no_field_to_a_text_line(name: str, capsys: pytest.CaptureFixture[str]) -> None:
+    logs.configure("info")
+    logging.getLogger("rostra.gateway").warning("registration refused", extra={"service": name, "from": "127.0.0.1"})
+    found = re.fullmatch(r'.* registration refused: service=("(?:[^"\\]|\\.)*") from=127\.0\.0\.1\n', capsys.readouterr().out)
+    assert found is not None
+    assert json.loads(found[1]) == name
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_a_name_in_the_message_adds_no_field_and_opens_no_quotes(name: str, capsys: pytest.CaptureFixture[str]) -> None:
+    logs.configure("info")
+    logging.getLogger("rostra.local").info("synced %s", f"service '{name}'", extra={"from": "127.0.0.1"})
+    unescaped = re.sub(r"\\.", "_", capsys.readouterr().out)
+    assert (re.findall(r"(\w+)=(\S+)", unescaped), unescaped.count('"')) == ([("from", "127.0.0.1")], 0)
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_json_has_each_name_as_it_is(name: str, capsys: pytest.CaptureFixture[str]) -> None:
+    logs.configure("info", as_json=True)
+    logging.getLogger("rostra.local").info("synced %s", name, extra={"service": name})
+    entry = json.loads(capsys.readouterr().out)
+    assert (entry["@message"], entry["service"], len(entry)) == (f"synced {name}", name, 5)
+
+
+def test_advice_can_be_copied_from_a_warning(capsys: pytest.CaptureFixture[str]) -> None:
+    logs.configure("info")
+    logging.getLogger("rostra.agent").warning("%s", 'set node_name = "a"')
+    assert capsys.readouterr().out.endswith('agent: set node_name = "a"\n')
