@@ -22,7 +22,7 @@ def files_to_delete(files: Sequence[StoredFile], keep: int, keep_daily: int, int
 
     These files are kept:
 
-    - the newest file;
+    - the newest ``keep`` files, so that the backup that follows a restore does not replace the file that was restored;
     - the first file of each of the last ``keep`` intervals, so that extra backups triggered by changes replace only each other;
     - the last file of each of the ``keep_daily`` UTC days before the day of the newest file.
 
@@ -31,7 +31,7 @@ def files_to_delete(files: Sequence[StoredFile], keep: int, keep_daily: int, int
     last_of_day: dict[int, StoredFile] = {}
     for each in files:
         last_of_day.setdefault(each.time_s // DAY_S, each)
-    kept = {*files[:1], *first_per_interval(files, interval_s)[:keep], *[*last_of_day.values()][1 : 1 + keep_daily]}
+    kept = {*files[:keep], *first_per_interval(files, interval_s)[:keep], *[*last_of_day.values()][1 : 1 + keep_daily]}
     return [each for each in reversed(files) if each not in kept]
 
 

@@ -128,8 +128,8 @@ async def test_a_burst_pushes_out_no_hourly_backup_and_delays_none(server):
     for _ in range(10):
         await CHANGES["invitation"](server)
         names = await server.after(HOUR // 12)
-    assert names[:-1] == hourly
-    first, last = await server.after(2 * HOUR // 12)
+    assert names[:-2] == hourly
+    first, _, last = await server.after(2 * HOUR // 12)
     assert (first, last > names[-1]) == (hourly[-1], True)
 
 

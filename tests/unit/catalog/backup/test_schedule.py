@@ -228,6 +228,16 @@ def test_the_last_of_each_day_stays_beside_the_newest():
     assert [each.time_s for each in kept_after(MONTH)] == [*MONTH[:-25:-1], *(day * DAY_S - HOUR for day in range(1028, 1022, -1))]
 
 
+def test_an_extra_backup_outlasts_the_next_ones():
+    extra = MONTH[-1] + 60
+    kept = [each.time_s for each in kept_after([*MONTH, extra, extra + 60, extra + 120])]
+    assert {extra, *MONTH[-24:]} <= set(kept)
+
+
+def test_extra_backups_take_at_most_as_much_space_as_the_hourly_ones():
+    assert len(kept_after([*MONTH, *range(MONTH[-1] + 1, MONTH[-1] + 200)])) <= 2 * 24 + 7
+
+
 @pytest.mark.parametrize("jump", [-900 * DAY_S, 9000 * DAY_S])
 def test_two_days_with_a_wrong_clock_cost_no_more_daily_ones_than_two_days(jump):
     wrong = range(1030 * DAY_S + jump, 1032 * DAY_S + jump, HOUR)
