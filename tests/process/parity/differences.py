@@ -173,20 +173,12 @@ DIFFERENCES: Final = [
         _in("Transact", _is_oversized),
     ),
     Difference(
-        "a session with a node and without checks",
+        "a session with a node and a TTL, and without checks",
         "SessionService/CreateSession",
-        {"session": {"node": "n1"}},
+        {"session": {"node": "n1", "ttl": "1h"}},
         "OK",
         "500 .*serfHealth",
-        http=Http("PUT /v1/session/create", body={"Node": "n1"}),
-    ),
-    Difference(
-        "a session without a lock delay",
-        "SessionService/CreateSession",
-        {},
-        "OK(?!.*15000000000)",
-        "200.*15000000000",
-        http=Http("PUT /v1/session/create"),
+        http=Http("PUT /v1/session/create", body={"Node": "n1", "TTL": "1h"}),
     ),
     Difference(
         "a lock delay above 60 s",

@@ -3,6 +3,7 @@
 ``port``                builds the listener, and forwards calls to other processes; ``server_channel`` connects to any server
 ``home_channel``        connects to a server's own catalog, or to the server that it has fallen back to
 ``home_sessions``       keeps the default node of sessions during a fallback
+``session_defaults``    the default lock delay and check of new sessions
 ``elections``           serves ``Elect`` with the views and any server
 ``near_agent``          resolves ``near = "_agent"`` in requests for lists
 ``http_rules``          applies the rules of the HTTP API, by the ``http_counterparts`` of each method

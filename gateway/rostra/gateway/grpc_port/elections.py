@@ -79,8 +79,6 @@ class GatewayElections(Elections):
                 session = on_node(session, (self._hub.home and self._hub.home.node) or self._identity.name)
             elif not session.owns_node:
                 request = CreateSessionRequest(header=first.header, session=session_to_proto(session))
-                if first.HasField("session"):  # gossip cannot invalidate a session on a virtual node, so it needs no lock delay
-                    request.session.lock_delay_ns = first.session.lock_delay_ns
                 if (created := await self._replica.create_virtual_session(request, context)) is not None:
                     return replace(session, id=created.id)
         session_id, _ = await sessions.create(session, request_id=first.header.request_id)

@@ -41,6 +41,7 @@ from rostra.gateway.grpc_port.http_rules import with_http_rules
 from rostra.gateway.grpc_port.near_agent import with_near_agent
 from rostra.gateway.grpc_port.refused_writes import with_refusal_log
 from rostra.gateway.grpc_port.server_channel import ServerChannel
+from rostra.gateway.grpc_port.session_defaults import with_session_defaults
 from rostra.gateway.grpc_port.view_reads import DatacenterViews, with_view_reads
 from rostra.gateway.refusal_log import RefusalLog
 from rostra.gateway.settings import GrpcSettings
@@ -94,6 +95,7 @@ def build_port(backends: GrpcBackends, settings: GrpcSettings, credentials: grpc
     if backends.replica is not None:
         handlers = with_virtual_sessions(handlers, backends.replica, identity.datacenter)
         ready |= dict.fromkeys(("rostra.v1.GossipService", "rostra.v1.AgentService"), backends.servers.is_known)
+    handlers = with_session_defaults(handlers)
     gossip = PublicGossip(channels.held("gossip"), hub.callers, identity.name)  # type: ignore[abstract] # only the public methods
     handlers.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, gossip)
     PublicConsensus(backends.raft, hub.mark_used, identity, backends.rates).add_to(handlers)

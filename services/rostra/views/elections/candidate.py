@@ -16,8 +16,8 @@ from msgspec import Struct
 
 from rostra.common.loop.stream_tasks import StreamTasks
 from rostra.common.model.catalog import SERF_HEALTH
-from rostra.common.model.keys import KeyOperation, KeyVerb
-from rostra.common.model.sessions import Session, SessionBehavior
+from rostra.common.model.keys import KeyOperation, KeyValue, KeyVerb
+from rostra.common.model.sessions import Session
 from rostra.common.text.durations import parse_duration
 from rostra.errors import BadRequest, Busy, Conflict, NotFound, PermissionDenied, RostraError
 from rostra.views.elections.access import ElectionAccess
@@ -32,22 +32,23 @@ MIN_FAILURE_DETECTION_S: Final = 4.0
 
 
 class CandidateStatus(Struct, frozen=True):
-    """The status that is sent to a candidate's client. ``lock_index`` is its fencing token, or 0 while it does not lead."""
+    """The status that is sent to a candidate's client. ``fence`` is its fencing token, or 0 while it does not lead."""
 
     leads: bool
-    lock_index: int = 0
+    fence: int = 0
     leader_value: bytes = b""
 
 
 class Candidate:
-    """One client's candidacy for the lock on a key. ``has_lock_delay`` is whether the client has asked for a lock delay."""
+    """One client's candidacy for the lock on a key."""
 
-    def __init__(self, access: ElectionAccess, session: Session, key: bytes, value: bytes, *, has_lock_delay: bool = True) -> None:
+    def __init__(self, access: ElectionAccess, session: Session, key: bytes, value: bytes) -> None:
         self._access = access
         self._session = session
         self._key = key
         self._value = value
-        self._has_lock_delay = has_lock_delay
+        self._acquired: KeyValue | None = None
+        """The key as it was first seen after this candidate last acquired the lock."""
         self._safe_until = 0.0
         """The loop time until which no rival can hold the lock. Only the first renewal sets it, because it is not known when the Raft
         leader started the timer of the new session."""
@@ -117,26 +118,16 @@ class Candidate:
             if self._needs_grace:
                 await asyncio.sleep(HANDOVER_GRACE_S)
             async with asyncio.timeout(_lease_s(self._session)):
-                if (operation := self._last_write()) is not None:
+                if self._has_tried_to_lock and not self._may_act_as_leader:
+                    unlock = KeyOperation(KeyVerb.UNLOCK, self._key, session=self._session.id)
                     with contextlib.suppress(Conflict, PermissionDenied):  # it did not lead, or may no longer write the key
-                        await _despite_rate_limits(partial(self._access.write, operation))
+                        await _despite_rate_limits(partial(self._access.write, unlock))
                 await _despite_rate_limits(partial(self._access.destroy_session, self._session.id))
         except RostraError, TimeoutError:
             pass  # the session expires automatically after its TTL
         finally:
             if not self.ended.done():
                 self.ended.set_result(None)
-
-    def _last_write(self) -> KeyOperation | None:
-        """Returns the write that frees the key without a lock delay, or None if the delay must apply."""
-        unlock, record = KeyOperation(KeyVerb.UNLOCK, self._key, session=self._session.id), self._access.record
-        if not self._may_act_as_leader:
-            return unlock if self._has_tried_to_lock else None
-        if self._has_lock_delay:
-            return None
-        if self._session.behavior is SessionBehavior.DELETE and record is not None and self._is_holder:
-            return KeyOperation(KeyVerb.DELETE_CAS, self._key, index=record.modify_index)
-        return unlock
 
     @property
     def _is_holder(self) -> bool:
@@ -156,7 +147,14 @@ class Candidate:
         if record.session != self._session.id:
             return CandidateStatus(leads=False, leader_value=record.value)
         leads = not self._leaving and self._is_lease_valid
-        return CandidateStatus(leads, record.lock_index if leads else 0, record.value)
+        return CandidateStatus(leads, self._fence(record) if leads else 0, record.value)
+
+    def _fence(self, held: KeyValue) -> int:
+        """Returns the fencing token: a modify index, because deleting the key resets its lock index. It stays the same when the holder
+        changes the value."""
+        if self._acquired is None or (self._acquired.create_index, self._acquired.lock_index) != (held.create_index, held.lock_index):
+            self._acquired = held
+        return self._acquired.modify_index
 
     def _wants_to_lock(self) -> bool:
         """Whether a lock write is needed: the key is free, or this candidate holds it with an outdated value."""

@@ -9,7 +9,6 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from rostra.common.loop.stream_tasks import StreamTasks
-from rostra.common.model.catalog import SERF_HEALTH
 from rostra.common.model.proto_keys import session_from_proto
 from rostra.common.model.sessions import DEFAULT_LOCK_DELAY_NS, Session, with_bound_checks
 from rostra.common.text.durations import parse_duration
@@ -55,14 +54,14 @@ class Elections:
             raise BadRequest("Missing key name", field="key")
         if self._is_stopping.is_set():
             raise NotReady(STOPPING)
-        wanted, context = _requested_session(first), copy_context()
-        creation = asyncio.ensure_future(access.create_session(_with_safe_lock_delay(wanted)))
+        context = copy_context()
+        creation = asyncio.ensure_future(access.create_session(_requested_session(first)))
         try:
             session = await asyncio.shield(creation)
         except asyncio.CancelledError:
             self._clean_up_in_background(_destroy(access, creation), context)
             raise
-        candidate = Candidate(access, session, first.key, first.value, has_lock_delay=wanted.lock_delay_ns > 0)
+        candidate = Candidate(access, session, first.key, first.value)
         self._candidates.add(candidate)
         candidate.ended.add_done_callback(lambda _: self._candidates.discard(candidate))
         if self._is_stopping.is_set():
@@ -71,9 +70,7 @@ class Elections:
             async with StreamTasks() as tasks:
                 tasks.start(_apply_requests(others, candidate), "election: values")
                 async for status in candidate.run():
-                    yield ElectResponse(
-                        leads=status.leads, session=session.id, lock_index=status.lock_index, leader_value=status.leader_value
-                    )
+                    yield ElectResponse(leads=status.leads, session=session.id, lock_index=status.fence, leader_value=status.leader_value)
         finally:
             self._clean_up_in_background(candidate.end(), context)
 
@@ -85,21 +82,15 @@ class Elections:
 
 
 def _requested_session(request: ElectRequest) -> Session:
-    """Returns the requested session or the default one, always with a TTL."""
+    """Returns the requested session or the default one, always with a TTL and a lock delay."""
     if not request.HasField("session"):
         return Session("", "", f"election of {request.key.decode(errors='replace')}", ttl=DEFAULT_TTL)
     session = with_bound_checks(session_from_proto(request.session))
+    session = replace(session, lock_delay_ns=session.lock_delay_ns or DEFAULT_LOCK_DELAY_NS)
     with suppress(ValueError):  # the catalog reports it
         if not parse_duration(session.ttl or "0"):
             return replace(session, ttl=DEFAULT_TTL)
     return session
-
-
-def _with_safe_lock_delay(session: Session) -> Session:
-    """Replaces a lock delay of 0, which protobuf cannot tell from none, if gossip can invalidate the session. Otherwise the candidate would
-    have to step down during most Raft elections, because it cannot tell them from a partition."""
-    depends_on_gossip = not session.node or SERF_HEALTH in session.node_checks
-    return replace(session, lock_delay_ns=DEFAULT_LOCK_DELAY_NS) if depends_on_gossip and not session.lock_delay_ns else session
 
 
 async def _destroy(access: ElectionAccess, creation: Awaitable[Session]) -> None:

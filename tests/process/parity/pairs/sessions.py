@@ -2,6 +2,9 @@
 
 from typing import Any, Final
 
+from rostra.common.model.proto_keys import session_from_proto
+from rostra.common.model.sessions import has_ttl
+
 from ..json_form import to_json
 from ..twins import NODE, Twins
 from ..values import UUID
@@ -17,12 +20,12 @@ def _some_session(t: Twins) -> dict[str, Any]:
 
 
 def _create(r: Any) -> Http:
-    """Spells out the defaults of gRPC: no lock delay and no checks; without a node, the server and its ``serfHealth``."""
-    checks = [*r.session.node_checks, *r.session.checks]
-    return Http(
-        "PUT /v1/session/create",
-        body={"Node": NODE, "LockDelay": "0s", **to_json(r.session), "NodeChecks": checks if r.session.node else ["serfHealth", *checks]},
-    )
+    """Spells out the defaults of gRPC: the server's node, and ``serfHealth`` only for that node or if nothing else can end the session."""
+    session = r.session
+    checks = [*session.node_checks, *session.checks]
+    if not session.node or not (checks or session.service_checks or has_ttl(session_from_proto(session))):
+        checks.insert(0, "serfHealth")
+    return Http("PUT /v1/session/create", body={"Node": NODE, **to_json(session), "NodeChecks": checks})
 
 
 def _list(r: Any) -> Http | None:

@@ -110,7 +110,7 @@ async def test_the_session_belongs_to_the_agent_and_the_next_candidate_follows_a
         await one.call.done_writing()
         await asyncio.sleep(1)
         assert (one.ended, two.leads, len(client.sessions())) == (grpc.StatusCode.OK, True, 1)
-        assert two.reported[-1][0].lock_index == 2
+        assert two.reported[-1][0].lock_index == client.store.keys.get(b"leader").modify_index
 
 
 @pytest.mark.parametrize("session", [None, {"ttl": "15s"}, {"ttl": "1h"}])
@@ -144,9 +144,9 @@ async def test_a_partitioned_leader_steps_down_before_its_ttl_or_gossip_can_free
 
 
 @pytest.mark.parametrize("behavior", [SESSION_BEHAVIOR_RELEASE, SESSION_BEHAVIOR_DELETE])
-@pytest.mark.parametrize(("lock_delay_ns", "is_delayed"), [(0, False), (30 * SECOND_NS, True)])
+@pytest.mark.parametrize(("lock_delay_ns", "is_delayed"), [(0, True), (1, False), (30 * SECOND_NS, True)])
 @in_virtual_time
-async def test_a_broken_stream_causes_only_a_requested_lock_delay(tmp_path, lock_delay_ns, is_delayed, behavior):
+async def test_a_broken_stream_causes_a_lock_delay_unless_the_client_has_declined_it(tmp_path, lock_delay_ns, is_delayed, behavior):
     async with client_at(tmp_path) as client:
         one, two = await client.elect(session={"lock_delay_ns": lock_delay_ns, "behavior": behavior}), await client.elect()
         one.call.cancel()

@@ -266,14 +266,14 @@ async def test_one_candidate_leads_and_the_next_follows_when_it_leaves(ready: Wo
     one, two = Candidacy(ready, b"one", session=in_session(lock_delay_ns=10**10)), Candidacy(ready, b"two", session=in_session())
     await one.start()
     first = await one.until(lambda response: response.leads)
-    assert (first.lock_index, first.leader_value) == (1, b"one")
+    assert first.leader_value == b"one"
     second = await two.start()
     if not second.leader_value:
         second = await two.until(lambda response: response.leader_value != b"")
     assert (second.leads, second.lock_index, second.leader_value) == (False, 0, b"one")
     await one.call.done_writing()
     taken = await two.until(lambda response: response.leads)
-    assert (taken.lock_index, taken.leader_value) == (2, b"two")
+    assert (taken.lock_index > first.lock_index > 0, taken.leader_value) == (True, b"two")
     two.call.cancel()
     await ready.until(lambda: not len(ready.role.driver.state.store.sessions))
 
@@ -281,9 +281,27 @@ async def test_one_candidate_leads_and_the_next_follows_when_it_leaves(ready: Wo
 async def test_the_leader_can_change_its_value(ready: World) -> None:
     one = Candidacy(ready, b"one", session=in_session())
     await one.start()
-    await one.until(lambda response: response.leads)
+    first = await one.until(lambda response: response.leads)
     await one.call.write(sessions_pb2.ElectRequest(value=b"new"))
-    assert (await one.until(lambda response: response.leader_value == b"new")).lock_index == 1
+    assert (await one.until(lambda response: response.leader_value == b"new")).lock_index == first.lock_index
+    one.call.cancel()
+
+
+async def test_the_fencing_token_rises_although_the_key_is_deleted_between_leaders(ready: World) -> None:
+    tokens = []
+    for _ in range(2):
+        candidacy = Candidacy(ready, b"one", session=in_session(behavior=sessions_pb2.SESSION_BEHAVIOR_DELETE, lock_delay_ns=1))
+        await candidacy.start()
+        tokens.append((await candidacy.until(lambda response: response.leads)).lock_index)
+        candidacy.call.cancel()
+        await ready.until(lambda: not len(ready.role.driver.state.store.keys))
+    assert tokens[1] > tokens[0]
+
+
+async def test_a_session_of_an_election_has_the_default_lock_delay(ready: World) -> None:
+    one = Candidacy(ready, b"one", session=in_session())
+    session = (await one.start()).session
+    assert ready.role.driver.state.store.sessions.get(session).lock_delay_ns == 15 * 10**9
     one.call.cancel()
 
 
