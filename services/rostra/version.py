@@ -6,7 +6,7 @@ OLDEST_PEER = "0.12"
 TOO_OLD = f"rostra {VERSION} works only with {OLDEST_PEER} or later"
 """The end of each refusal of an old peer. It identifies the error, also after that has passed through another process."""
 
-COMMAND_LEVEL = 9
+COMMAND_LEVEL = 10
 """The newest level of commands in the replicated log that this version understands (docs/design/versions.md)."""
 OLDEST_LEVEL = 9
 """The ``COMMAND_LEVEL`` of ``OLDEST_PEER``, which every running server therefore understands."""

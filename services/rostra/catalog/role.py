@@ -54,6 +54,7 @@ from rostra.catalog.discovery.servicer import CatalogServicer
 from rostra.catalog.driver.command_writer import CommandWriter
 from rostra.catalog.driver.driver import CatalogDriver
 from rostra.catalog.driver.duplicate_ids import Sender, refuse_duplicate_id
+from rostra.catalog.driver.fencing import FencingGuard, FencingSettings
 from rostra.catalog.driver.kept_results import with_kept_results
 from rostra.catalog.driver.leadership import LeadershipWatch
 from rostra.catalog.driver.log_time import LogTimeKeeper
@@ -144,8 +145,8 @@ class CatalogSettings(Struct, frozen=True, kw_only=True):
     """Whether this catalog only serves reads: it takes no snapshots and does none of the leader's work."""
     has_remote_consensus: bool = False
     """Whether consensus is reached over the network, so that the two roles can have different network faults."""
-    restores_jump: bool = False
-    """Whether a restore raises the indexes above those of the backup's cluster."""
+    fencing: FencingSettings | None = None
+    """None if neither a restore nor any other recovery raises the indexes."""
     hold_s: float = HOLD_S
     autopilot: AutopilotConfiguration = field(default_factory=AutopilotConfiguration)
     """Applies until an operator writes another configuration."""
@@ -237,6 +238,7 @@ class CatalogRole:
             rng=rng,
             admit=self._admit,
             complete=lambda registration: with_kept_results(registration, self.driver.state.store),
+            holds_back=lambda command: self._fencing is not None and self._fencing.holds_back(command),
         )
         self.reads = ReadRounds(
             consensus,
@@ -247,6 +249,8 @@ class CatalogRole:
             read_hint=lambda process_id: hint.mark(read_scope(self.driver.cluster_id, process_id)) if hint else None,
             hold_is_over=lambda: self._settings.observer or self._reboot_hold.is_over(),
         )
+        fencing = self._settings.fencing
+        self._fencing = None if fencing is None else FencingGuard(self.driver, self.leadership, self.reads, self.writes, fencing)
 
     def _build_cluster(self) -> None:
         identity, gossip, rng = self._identity, self._gossip, self._rng
@@ -392,7 +396,7 @@ class CatalogRole:
         handlers.add(add_LinkServiceServicer_to_server, LinkServicer(parts, self.link_provider, self.link_reader))
         handlers.add(add_QueryServiceServicer_to_server, QueryServicer(parts, self._rng))
         handlers.add(add_ConsoleServiceServicer_to_server, self.console_servicer)
-        handlers.add(add_SnapshotServiceServicer_to_server, SnapshotServicer(parts, restores_jump=self._settings.restores_jump))
+        handlers.add(add_SnapshotServiceServicer_to_server, SnapshotServicer(parts, restores_jump=self._fencing is not None))
         if self.acl_servicer is not None:
             handlers.add(add_AclServiceServicer_to_server, self.acl_servicer)
             handlers.add(add_AclReplicationServiceServicer_to_server, AclReplicationServicer(parts, self.replica))
@@ -444,6 +448,8 @@ class CatalogRole:
                 tasks.create_task(self._parts.datacenters.run(), name="catalog: links to other datacenters")
                 tasks.create_task(self._report_links(), name="catalog: links to other clusters")
                 tasks.create_task(self.session_renewals.run(), name="catalog: renewals of sessions")
+                if self._fencing is not None:
+                    tasks.create_task(self._fencing.run(), name="catalog: fencing tokens")
                 if self._settings.has_remote_consensus:
                     tasks.create_task(self._links.run(), name="catalog: links to the servers")
                 if self._first_restore is not None:
@@ -505,6 +511,8 @@ class CatalogRole:
     async def _tick(self) -> None:
         while True:
             self._follow_divergence()
+            if self._fencing is not None:
+                self._fencing.check()
             self.stream_servicer.send_due_reports()
             self.driver.publications.sweep(time.monotonic())
             self._parts.tokens.sweep(time.monotonic())

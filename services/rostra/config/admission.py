@@ -124,7 +124,7 @@ def resolve_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool)
         extra["admission.unknown_authority"] = invite.fingerprint
     # This node has bootstrapped the cluster alone.
     if credentials.is_first:
-        extra["admission.backup"] = BackupPoint(credentials.backup_index, credentials.backup_time_s)
+        extra["admission.backup"] = BackupPoint(credentials.backup_index, credentials.backup_time_s, not credentials.backup_never_locked)
         return AdmissionResult(
             extra | {"admission.first_tokens": FirstTokens(directory.admin_token())},
             expected_voters=int(not credentials.servers),

@@ -157,6 +157,7 @@ EXPECTED = {
     "acl-tokens.json": Refuses("set-agent-token", delete_and_set_again),
     "admin.env": Starts("management token file is empty or incomplete"),
     "roles.json": Starts("failed to read the node's process list"),
+    "lock-history.json": Starts("failed to read the lock history"),
     "*.identity": Starts(),
     "*.lock": Starts(),
     "*.turn": Starts(),

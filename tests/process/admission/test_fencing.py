@@ -61,7 +61,6 @@ def test_all_servers_are_lost_and_start_from_the_backup_at_new_addresses(tmp_pat
         gone = desk.serves().api.get(f"/v1/kv/newer?index={index}&wait=10m", within_s=SOON_S)
         assert (gone.status_code, int(gone.headers["X-Consul-Index"]) > int(index)) == (404, True)
         store.accepts_next_holders(desk, site.token)
-        assert max(store.highest.values()) < 2**31
 
 
 def test_servers_that_bootstrap_together_have_small_indexes_until_a_restore(tmp_path: Path) -> None:
@@ -76,9 +75,8 @@ def test_servers_that_bootstrap_together_have_small_indexes_until_a_restore(tmp_
         one.start("-server", "-bootstrap-expect=2")
         two.start("-server", "-bootstrap-expect=2", f"-retry-join={one.host}").serves()
         assert index_of(two.api.get("/v1/kv/serves")) < 1000
-        assert "fencing" not in two.run("snapshot", "restore", file).stderr
+        assert "Clients with 32-bit indexes will fail" in two.run("snapshot", "restore", file).stderr
         store.accepts_next_holders(one.serves())
-        assert max(store.highest.values()) < 2**31
 
 
 def test_a_backup_that_is_ahead_of_the_clock_is_no_reason_to_fall(tmp_path: Path) -> None:

@@ -39,4 +39,15 @@ def test_indexes_start_small_and_rise_with_each_recovery_from_one_backup(tmp_pat
         store.accepts_next_holders(server.serves(), site.token)
         server.kill()
         store.accepts_next_holders(server.start().serves(), site.token)
-        assert max(store.highest.values()) < 2**31
+
+
+def test_indexes_rise_when_only_etcd_loses_the_log(tmp_path: Path) -> None:
+    with (
+        started(Etcd(tmp_path, 1)) as etcd,
+        site_in(tmp_path, "-server", "-consensus-engine=etcd", f"-etcd-endpoint={etcd.endpoints[0]}") as site,
+    ):
+        store, server = Store(), site.machine("server")
+        store.is_written_by_many(server.start().serves())
+        server.kill()
+        etcd.ctl("del", "--prefix", PREFIX)
+        store.accepts_next_holders(server.start().serves())

@@ -389,7 +389,7 @@ class Years:
             self._wait_until(RECOVERS, lambda: "" if self._leader else "the first server does not serve")
         self._check_recovery(before)
         self._choose_desk()
-        self.check_fencing(is_recovered=True)
+        self.check_fencing()
         if way == "moved":
             self._hand_out_addresses()
         elif way == "rejoin" and rest and not is_file_valid:
@@ -500,11 +500,11 @@ class Years:
         for name, machine in self.machines.items() if self._leader else ():
             require(GRANTS, wrong_policies(name, {self._given[machine]} & set(self._policies), self._leader.state.access))
 
-    def check_fencing(self, *, is_recovered=False):
-        """Rule 6, with a new holder. ``LockIndex`` only counts after a total loss, because a restore of an own backup sets it back."""
+    def check_fencing(self):
+        """Rule 6, with a new holder."""
         self._wait_until(RETURNS, lambda: "" if self._leader and self._leader.state.nodes.get(self._leader.machine.name) else "no leader")
         held = self.site.wait_for(product.hold_lock(self._leader, b"lock", _token_in(self.secrets / "admin.env")))
-        require(FENCES, not_above(held, self._holders, ("modify_index", "lock_index") if is_recovered else ("modify_index",)))
+        require(FENCES, not_above(held, self._holders, ("modify_index", "lock_index")))
         self._holders.append(held)
 
     # The operator's routine

@@ -83,14 +83,16 @@ class World:
         self.streams: CatalogStreamClient
         self.task: asyncio.Task[None]
 
-    def start(self, channel: aio.Channel, *, observer: bool = False, hold_s: float = HOLD_S, identity: Identity = IDENTITY) -> None:
+    def start(
+        self, channel: aio.Channel, *, observer: bool = False, hold_s: float = HOLD_S, identity: Identity = IDENTITY, **more: object
+    ) -> None:
         consensus, gossip = ConsensusClient(channel), GossipClient(channel)
         settings = CatalogSettings(
             observer=observer, hold_s=hold_s, access=self.access_settings, audit=self.audit_settings, admission=self.admission
         )
         if self.admission is not None:
             settings = replace(settings, secrets=SecretsSettings(with_new_authority, self.admission.cluster_secrets))
-        settings = replace(settings, first_backup=self.first_backup, agentless=self.agentless)
+        settings = replace(settings, first_backup=self.first_backup, agentless=self.agentless, **more)
         self.role = CatalogRole(identity, consensus, gossip, settings, self.connect_elsewhere, random.Random(1))
         if isinstance(channel, InProcessChannel):
             self.role.reads._consensus.read_index_in_process = self.consensus.read_index_at_once

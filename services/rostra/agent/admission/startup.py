@@ -298,6 +298,7 @@ async def _bootstrap_cluster(
         is_first=True,
         backup_index=backup.last_index,
         backup_time_s=backup.time_s,
+        backup_never_locked=not backup.has_locks,
         fingerprint=fingerprint(cluster_secrets.authority.encode()),
         token=_new_secret(settings),
         shares_key=bool(settings.admission.node_key),

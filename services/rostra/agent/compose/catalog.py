@@ -20,6 +20,7 @@ from rostra.catalog.agentless.settings import AgentlessSettings
 from rostra.catalog.audit.audit_file import AuditSettings
 from rostra.catalog.authorization.access_control import AccessSettings, ReplicaSettings
 from rostra.catalog.backup.first_restore import FirstBackup
+from rostra.catalog.driver.fencing import FencingSettings
 from rostra.catalog.federation.datacenter_health import DatacenterMonitor
 from rostra.catalog.role import BackupSettings, CatalogRole, CatalogSettings
 from rostra.common.access.rules import read_rules
@@ -27,7 +28,7 @@ from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.keys import SMALL_VALUE_BYTES
 from rostra.common.net.listening import UNIX
 from rostra.common.role_clients.consensus import ConsensusClient
-from rostra.common.role_clients.gossip import GossipClient
+from rostra.common.role_clients.gossip import LAN, GossipClient
 from rostra.common.rpc.handlers import Handlers
 from rostra.config import Settings
 from rostra.config.settings import Audit
@@ -35,6 +36,7 @@ lazy from rostra.agent.admission.from_backup import pending_backup
 lazy from rostra.agent.admission.link_dialler import LinkDialler
 lazy from rostra.agent.compose.admission import admission_settings, build_admission_port, secrets_settings
 lazy from rostra.agent.compose.consensus import Consensus
+lazy from rostra.gossip.storage import PoolStorage
 
 HEARTBEAT_S: Final = 0.1
 """Raft's heartbeat interval at a multiplier of 1 (``rostra.consensus.core.timing``)."""
@@ -74,7 +76,7 @@ def _settings(process: ProcessContext) -> CatalogSettings:
         seal_to=backups.seal_to,
         observer=process.settings.roles.observer,
         has_remote_consensus=any(not each.startswith(UNIX) for each in process.settings.roles.consensus),
-        restores_jump=restores_jump(process.settings),
+        fencing=_fencing_settings(process),
         hold_s=server.rpc_hold_timeout_s,
         autopilot=AutopilotConfiguration(**asdict(autopilot)),
         heartbeat_s=HEARTBEAT_S * server.raft_multiplier,
@@ -88,6 +90,18 @@ def _settings(process: ProcessContext) -> CatalogSettings:
         node_enforces=process.node_enforces,
         first_backup=_first_backup(process),
     )
+
+
+def _fencing_settings(process: ProcessContext) -> FencingSettings | None:
+    if not restores_jump(process.settings):
+        return None
+    if (path := process.path) is None or process.settings.roles.observer:
+        return FencingSettings()
+
+    def remembered_cluster() -> str:
+        return PoolStorage(path / "gossip", LAN).load_peers().cluster if process.wiring.is_here("gossip") else process.wiring.cluster()
+
+    return FencingSettings(path, process.settings.first_index, remembered_cluster)
 
 
 def _value_bytes(settings: Settings) -> int:

@@ -19,5 +19,5 @@ def first_index_of(settings: Settings, backup: BackupPoint = NO_BACKUP) -> int:
 
 
 def restores_jump(settings: Settings) -> bool:
-    """Whether a restore raises the indexes above those of the backup's cluster."""
+    """Whether a restore, or any other recovery, raises the indexes above those that were lost."""
     return not settings.dev and settings.first_index != 1

@@ -29,7 +29,7 @@ from rostra.common.model.access import (
 )
 from rostra.common.model.autopilot import AutopilotChange
 from rostra.common.model.catalog import Check, CoordinateUpdate, Deregistration, Registration, RestorePart, Service
-from rostra.common.model.changes import Command, CommandGroup
+from rostra.common.model.changes import Command, CommandGroup, RaiseIndexes
 from rostra.common.model.key_history import HistoryChange
 from rostra.common.model.keys import CheckOperation, KeyOperation, NodeOperation, Operation, ServiceOperation, Transaction
 from rostra.common.model.links import RemoveLink, SetLink
@@ -118,6 +118,8 @@ def changes(command: Command) -> Iterator[Change]:
         case HistoryChange(verb, key):
             word = "enable" if verb == HISTORY_VERB_ENABLE else "disable" if verb == HISTORY_VERB_DISABLE else "purge"
             yield Change(word, "key history", key.decode(errors="backslashreplace"))
+        case RaiseIndexes():
+            yield Change("raise", "indexes")
         case RestorePart():
             yield Change("restore", "backup")
         case SetAccess() | RemoveAccess() | BeginAccess() | ExpireTokens():

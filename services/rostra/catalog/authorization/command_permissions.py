@@ -20,7 +20,7 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.model.access import AdmitNode, BeginAccess, ExpireTokens, NoteMember, RemoveAccess, SetAccess, SetSecrets
 from rostra.common.model.autopilot import AutopilotChange
 from rostra.common.model.catalog import Check, CoordinateUpdate, Deregistration, HealthStatus, Node, Registration, RestorePart, Service
-from rostra.common.model.changes import Command, CommandGroup
+from rostra.common.model.changes import Command, CommandGroup, RaiseIndexes
 from rostra.common.model.key_history import HistoryChange
 from rostra.common.model.keys import (
     CatalogVerb,
@@ -45,7 +45,7 @@ from rostra.v1.keys_pb2 import HISTORY_VERB_PURGE
 
 WRITE: Final = Level.WRITE
 _INTERNAL: Final = frozenset(
-    {RestorePart, SetAccess, RemoveAccess, BeginAccess, ExpireTokens, AdmitNode, NoteMember, SetSecrets, SetLink, RemoveLink}
+    {RestorePart, RaiseIndexes, SetAccess, RemoveAccess, BeginAccess, ExpireTokens, AdmitNode, NoteMember, SetSecrets, SetLink, RemoveLink}
 )
 """Only the servers themselves propose these, after checks of their own."""
 
@@ -112,6 +112,7 @@ class _CommandCheck:
                 self._write_stored_query(query_id)
             case (
                 RestorePart()
+                | RaiseIndexes()
                 | SetAccess()
                 | RemoveAccess()
                 | BeginAccess()

@@ -3,6 +3,7 @@
 ``servicer``         SnapshotService
 ``backup``           encodes the state as a backup file, and splits a file's records into restore commands; pure
 ``virtual_records``  keeps a restore from reviving agentless instances and sessions
+``management_records``  keeps the ACL bootstrap closed, and a management token valid, through a restore; pure
 ``restore_upload``   validates an uploaded backup file and proposes its parts
 ``index_jump``       raises the indexes above those of the cluster that saved the file
 ``revival``          finds the policies and rules that the caller of a restore has named; pure

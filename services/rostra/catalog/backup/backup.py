@@ -26,7 +26,7 @@ from rostra.common.backup.consul_state import write_state
 from rostra.common.backup.frames import encode_frame, to_batch, to_frame
 from rostra.common.backup.reader import SnapshotReader, Tally
 from rostra.common.backup.records import DeletedKey, Record
-from rostra.common.model.access import AccessRecord
+from rostra.common.model.access import AccessRecord, Bootstrap
 from rostra.common.model.access_rules import level_of_record
 from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.catalog import SERF_HEALTH, Check, CoordinateUpdate, Node, RestorePart
@@ -80,6 +80,7 @@ class Backup:
             cluster_secrets=cluster_secrets or UNSET,
             ancestors=(*state.ancestors, *(secrets.ancestors if secrets else ())) or UNSET,
             saved_at=saved_at or UNSET,
+            never_locked=not state.has_locks or UNSET,
         )
         self._records = RecordCapture(state.store)
         self._to_measure = RecordCapture(state.store) if in_consuls_format else None
@@ -127,6 +128,8 @@ class PartMaker:
     def __init__(self, reader: SnapshotReader, restore_id: bytes) -> None:
         self.sessions: list[Session] = []
         self.access: list[AccessRecord] = []
+        self.has_bootstrap = False
+        """Whether the file records an ACL bootstrap."""
         self.links: list[ClusterLink] = []
         self.virtual = VirtualRecords()
         self._reader = reader
@@ -227,6 +230,8 @@ class PartMaker:
                 self.sessions.append(record)
             case ClusterLink():
                 self.links.append(record)
+            case Bootstrap():
+                self.has_bootstrap = True
             case _:
                 pass
         self.virtual.add(record)

@@ -25,6 +25,7 @@ from msgspec.structs import replace
 
 from rostra.catalog.backup.backup import PartMaker, compress_frames
 from rostra.catalog.backup.index_jump import IndexJump, raise_index_above
+from rostra.catalog.backup.management_records import ManagementRecords
 from rostra.catalog.backup.memory import require_memory
 from rostra.catalog.backup.restore_report import INIT_FROM_ADVICE, TrustReport, link_warnings
 from rostra.catalog.backup.revival import by_id, named_records, require_auth_methods
@@ -44,7 +45,7 @@ from rostra.common.loop.time_slices import TimeSlice, in_slices
 from rostra.common.model.access import AccessRecord, Policy, Token
 from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.catalog import RestorePart, RestoreTerms, Revived
-from rostra.common.model.first_index import FALLBACK_JUMP, is_clear_of
+from rostra.common.model.first_index import FALLBACK_JUMP
 from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.errors import BadRequest, Conflict, Unavailable, UnknownOutcome
@@ -120,6 +121,7 @@ async def restore(
             origin = origin_of(terms, state().store.access.cluster_secrets or admission.cluster_secrets)
             if origin is BackupOrigin.THIS and terms.revived and not terms.revives_tokens:
                 require_auth_methods(revived, terms.revived, state().store.access)
+        management = ManagementRecords(maker.access, has_bootstrap=maker.has_bootstrap, now_ns=time.time_ns())
         ancestors = _new_ancestors(reader.meta, maker.access, origin, known=(own_cluster, *state().ancestors))
         source = reader.meta.id[:80]
         log.info("restoring a backup", extra={"snapshot": source, "temporary_bytes": spool.size, "folder": tempfile.gettempdir()})
@@ -132,7 +134,6 @@ async def restore(
                 reader.meta.saved, state().applied_index, partial(_propose_jump, propose), jump, time.time()
             )
         first, started, reported_at = maker.first_part(state().applied_index), time.perf_counter(), 0.0
-        raises_lock_indexes = is_other_log and _can_raise_lock_indexes(reader, state().applied_index)
         number, done = 0, 0
         async for frames in spool.parts():
             if time.perf_counter() >= reported_at + PROGRESS_EVERY_S:
@@ -141,9 +142,9 @@ async def restore(
             done += LENGTH.size + len(frames)
             before = state().store.access
             part = replace(first, number=number, frames=frames)
-            # The file's last part completes the restore, unless terms or records of virtual nodes must follow in further parts.
-            is_last = done == spool.size and terms is None and not (state().store.virtual.instances or maker.virtual)
-            index = await (_finish(propose, part, state(), ancestors, raises_lock_indexes) if is_last else _propose(propose, part))
+            # The file's last part completes the restore, unless terms or current records must follow in further parts.
+            is_last = done == spool.size and not (terms or state().store.virtual.instances or maker.virtual or management.missing(before))
+            index = await (_finish(propose, part, state(), ancestors, reader.meta) if is_last else _propose(propose, part))
             number += 1
     if not is_last:
         if admission is not None:
@@ -152,8 +153,13 @@ async def restore(
             await _propose(propose, replace(first, number=number, frames=compress_frames(frames)))
             number += 1
         part = await _copy_virtual(propose, replace(first, number=number, frames=compress_frames(b"")), state)
+        if terms is None:
+            for frames in maker.extra_parts(iter(management.missing(state().store.access))):
+                kept = RestorePart(part.restore_id, part.number, compress_frames(frames), last=False, has_coordinates=True)
+                await _propose(propose, kept)
+                part = replace(part, number=part.number + 1)
         before = state().store.access
-        index = await _finish(propose, replace(part, terms=terms), state(), ancestors, raises_lock_indexes)
+        index = await _finish(propose, replace(part, terms=terms), state(), ancestors, reader.meta)
     took_s = time.perf_counter() - started
     STATE_MACHINE.observe("raft.restoreUserSnapshot", took_s)
     log.info("backup restored", extra={"snapshot": source, "index": index, "seconds": round(took_s, 3)})
@@ -163,7 +169,7 @@ async def restore(
         await trust.compare(maker.access, before, state().store.access)
     restored = await _report(index, reader, maker, first, state(), trust)
     restored = replace(restored, warnings=(*restored.warnings, *jump_warnings, *link_warnings(maker.links, before, state().store.access)))
-    restored = replace(restored, warnings=(*restored.warnings, *maker.virtual.warnings(state().store)))
+    restored = replace(restored, warnings=(*restored.warnings, *maker.virtual.warnings(state().store), *management.warnings()))
     yield replace(restored, revived=tuple(" ".join(identify(each)) for each in revived))
 
 
@@ -201,28 +207,20 @@ async def _propose_jump(propose: Callable[[RestorePart], Awaitable[int]], index:
     )
 
 
-def _can_raise_lock_indexes(reader: SnapshotReader, index: int) -> bool:
-    """Whether ``index`` is above every lock index of the file's cluster.
-
-    False for a file from Consul: a migration loses no lock holder, so its lock indexes simply continue.
-    """
-    return not reader.is_from_consul and (index >= FALLBACK_JUMP or is_clear_of(index, reader.meta.saved))
-
-
 async def _finish(
     propose: Callable[[RestorePart], Awaitable[int]],
     part: RestorePart,
     state: CatalogState,
     ancestors: tuple[str, ...],
-    raises_lock_indexes: bool,
+    meta: Meta,
 ) -> int:
     """Proposes the last part, which completes the restore.
 
-    With ``raises_lock_indexes``, all later lock indexes are at least the index of the restore, so no fencing token repeats.
+    All later lock indexes are at least the index of the restore, so no fencing token repeats, even for a key that the file lacks. The
+    exception is a migration from Consul: it loses no lock holder, so its lock indexes simply continue.
     """
-    staging = state.staging
-    lowers = staging is not None and staging.restore_id == part.restore_id and staging.lowers_lock_indexes(state.store)
-    return await _propose(propose, replace(part, last=True, ancestors=ancestors, raises_lock_indexes=raises_lock_indexes or lowers))
+    raises_lock_indexes = not meta.is_from_consul or state.store.keys.was_locked
+    return await _propose(propose, replace(part, last=True, ancestors=ancestors, raises_lock_indexes=raises_lock_indexes))
 
 
 def _new_ancestors(meta: Meta, saved: Sequence[AccessRecord], origin: BackupOrigin | None, *, known: Sequence[str]) -> tuple[str, ...]:

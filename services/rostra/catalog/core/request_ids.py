@@ -19,7 +19,7 @@ from rostra.catalog.store.access_tables import access_key, kind_of
 from rostra.common.model.access import AdmitNode, BeginAccess, ExpireTokens, NoteMember, RemoveAccess, SetAccess, SetSecrets
 from rostra.common.model.autopilot import AutopilotChange
 from rostra.common.model.catalog import CoordinateUpdate, Deregistration, Registration, RestorePart
-from rostra.common.model.changes import Command, CommandGroup
+from rostra.common.model.changes import Command, CommandGroup, RaiseIndexes
 from rostra.common.model.key_history import HistoryChange
 from rostra.common.model.keys import (
     CatalogVerb,
@@ -104,6 +104,8 @@ def _subject(command: Command) -> tuple[object, ...]:
             subject = "remove link", name
         case HistoryChange(verb, key):
             subject = "history", verb, key
+        case RaiseIndexes(lowest_index):
+            subject = "raise indexes", lowest_index
         case RestorePart(restore_id=restore_id, number=number):
             subject = "restore", restore_id, number
         case _:

@@ -15,7 +15,7 @@ The rules (docs/design/backup.md):
 - A check whose status is unchanged keeps its current ``status_since_ns``. A check that does not exist here keeps the value from the backup.
 - Sessions and locks come from the backup. A session whose check is critical or missing is invalidated immediately. A key that is locked
   now, but not by the same session in the backup, gets the current holder's lock delay. Lock indexes never decrease.
-- The backup's cluster may have issued higher lock indexes since, even for keys that are not in the backup. With ``raises_lock_indexes``,
+- This cluster or the backup's may have issued higher lock indexes, even for keys that are not in the backup. With ``raises_lock_indexes``,
   all later lock indexes are at least the log index of the restore.
 - The key history comes from the backup. It is complete only from the restore onward.
 - A secure cluster keeps its current members and administrators (``restore_trust``).
@@ -76,13 +76,6 @@ class Staging:
         """Whether the next part is overdue."""
         return time_ns - self.time_ns > PART_TIMEOUT_NS
 
-    def lowers_lock_indexes(self, current_store: Store) -> bool:
-        """Whether a key has had new lock holders since it was staged, so that ``finish`` would lower its lock index."""
-        for key, current in current_store.keys.changed_after(self.first_index):
-            if current.lock_index and (staged := self.store.keys.get(key)) is not None and staged.lock_index < current.lock_index:
-                return True
-        return False
-
     def add(self, part: RestorePart, moment: Moment, current_store: Store) -> None:
         """Adds the next part, whose log entry is at ``moment``. Raises ``Conflict``."""
         if part.restore_id != self.restore_id or part.number != self.next_number:
@@ -107,6 +100,7 @@ class Staging:
         instances of virtual nodes are kept.
         """
         store = self.store
+        store.keys.was_locked |= current_store.keys.was_locked
         if keeps_virtual:
             copy_changes(store, current_store, self.first_index)
         for row in RECORDS:

@@ -28,7 +28,7 @@ from rostra.common.backup.frames import FRAME_KINDS, FrameReader, decode_frame, 
 from rostra.common.model.proto import autopilot_from_proto, autopilot_to_proto
 from rostra.common.model.proto_access import secrets_from_proto, secrets_to_proto
 from rostra.common.model.proto_keys import transaction_result_from_proto, transaction_result_to_proto
-from rostra.common.model.topics import SERVICES, SERVICES_WITH_INSTANCES, Topic, TopicKind
+from rostra.common.model.topics import SERVICES, SERVICES_WITH_INSTANCES, SESSIONS_TOPIC, Topic, TopicKind
 from rostra.common.rpc.status import detail_from_error, error_from_detail
 from rostra.errors import Conflict
 from rostra.v1 import command_pb2
@@ -58,6 +58,8 @@ class Saver:
         self._floor = state.topics.floor
         self._keys_restored_at = state.store.keys.restored_at
         self._lowest_lock_index = state.store.keys.lowest_lock_index
+        self._never_locked = not state.store.keys.was_locked
+        self._awaits_raise = state.awaits_raise
         self._records = RecordCapture(state.store)
         self._secrets = state.store.access.secrets.get(SINGLETON_KEY)
         self._delays = state.store.keys.locks.delays()
@@ -98,6 +100,8 @@ class Saver:
                 keys_restored_at=self._keys_restored_at,
                 ancestors=self._ancestors,
                 lowest_lock_index=self._lowest_lock_index,
+                never_locked=self._never_locked,
+                awaits_raise=self._awaits_raise,
             )
         )
         yield from self._records.frames()
@@ -200,6 +204,7 @@ class Loader:
         self._topic_indexes: list[tuple[Topic, int]] = []
         self._results: list[tuple[bytes, CommandOutcome]] = []
         self._subjects: list[tuple[bytes, bytes]] = []
+        self._never_locked = False
         self._complete = False
 
     def feed(self, data: bytes) -> None:
@@ -231,6 +236,10 @@ class Loader:
         changed = max([topics.of(SERVICES), *(service.modify_index for service in self._state.store.services.values())])
         if changed > topics.forgotten.base:
             topics.changed(changed, (SERVICES_WITH_INSTANCES,))
+        # An old snapshot does not say whether a lock was granted. Its keys show that, unless a locked one may have been deleted.
+        keys = self._state.store.keys
+        if not self._never_locked and topics.of(SESSIONS_TOPIC) and keys.deletions.below(b""):
+            keys.was_locked = True
         self._state.results.load(self._results, self._subjects)
         self._state.changes = Changes(self._state.date_ns)
         return self._state
@@ -300,6 +309,8 @@ class Loader:
         self._forgotten_topics.is_inherited = self._floor > 0
         self._store.keys.restored_at = preamble.keys_restored_at
         self._store.keys.lowest_lock_index = preamble.lowest_lock_index
+        self._never_locked = preamble.never_locked
+        self._state.awaits_raise = preamble.awaits_raise
 
     def _load_staging(self, head: command_pb2.StagedRestore) -> None:
         self._store.commit()

@@ -14,7 +14,8 @@ A few fields are exempt. ``Check.status_since_ns`` has no level, and old snapsho
 That is safe as long as it is only displayed: no decision, comparison or size may depend on it. It is therefore absent from commands,
 results and topics, and appears only in snapshots and backups (``record_types``). The same holds for the wall-clock date from which it is
 derived (``Moment.date_ns``), and for ``Secrets.dates``. The subject of a remembered outcome (a digest of its command, see ``request_ids``)
-is also only in snapshots. It decides which requests receive the outcome, never what is applied.
+is also only in snapshots. It decides which requests receive the outcome, never what is applied. ``awaits_raise`` and
+``KeyStore.was_locked`` likewise decide only what a server proposes.
 
 Applying is deterministic, every command has a result, and a refused command changes nothing. The rule holds for all modules that
 apply commands: ``registrations``, ``key_commands``, ``session_commands``, ``query_commands``, ``access_commands``, ``transactions``,
@@ -55,8 +56,8 @@ from rostra.common.model.access import AdmitNode, BeginAccess, ExpireTokens, Not
 from rostra.common.model.authors import UNKNOWN, Author
 from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration
 from rostra.common.model.catalog import CoordinateUpdate, Deregistration, Registration, RestorePart
-from rostra.common.model.changes import Command, CommandGroup
-from rostra.common.model.first_index import MAX_INDEX
+from rostra.common.model.changes import Command, CommandGroup, RaiseIndexes
+from rostra.common.model.first_index import MAX_INDEX, SKIPPED_TERMS, UNSIGNED_32_BITS
 from rostra.common.model.key_history import HistoryChange, VersionStamp
 from rostra.common.model.keys import KeyOperation, Transaction, TransactionResult
 from rostra.common.model.links import RemoveLink, SetLink
@@ -84,7 +85,7 @@ class ApplyResult(Struct, frozen=True):
 class CatalogState:
     """The replicated state of the catalog.
 
-    A restore can skip indexes (docs/design/consensus.md#indexes-after-a-recovery). ``apply``, ``refuse`` and ``skip`` take the index that
+    A recovery can skip indexes (docs/design/consensus.md#indexes-after-a-recovery). ``apply``, ``refuse`` and ``skip`` take the index that
     consensus uses, as in ``log_index``. All other indexes are those that clients see, which are higher by ``skipped_indexes``.
     """
 
@@ -104,6 +105,8 @@ class CatalogState:
         """The recent changes, for display. Not replicated."""
         self.applied_index = 0
         self.skipped_indexes = 0
+        self.awaits_raise = False
+        """Whether the log has been recovered with ``peers.json`` since the indexes were last raised."""
         self.applied_term = 0
         self.time_ns = 0
         """The log time of the last entry. It never jumps, and is the only clock that decides anything."""
@@ -128,6 +131,11 @@ class CatalogState:
     def date_ns(self) -> int:
         """The leader's wall clock at the last entry."""
         return self.time_ns + self.date_lead_ns
+
+    @property
+    def has_locks(self) -> bool:
+        """Whether a recovery must assume that fencing tokens were issued. Indexes beyond 32 bits may be due to an earlier cluster's."""
+        return self.store.keys.was_locked or self.applied_index >= UNSIGNED_32_BITS
 
     @property
     def needs_alignment(self) -> bool:
@@ -166,6 +174,8 @@ class CatalogState:
         """Applies the command of the next log entry. If the request ID was applied before, returns the first outcome and changes
         nothing. ``author`` is only recorded."""
         self.skip(index, term, time_ns)
+        if type(command) is RaiseIndexes:
+            self._jump_to(command.lowest_index)
         index = self.applied_index
         if author is not UNKNOWN:
             self.changes.record_author(author)
@@ -213,6 +223,8 @@ class CatalogState:
         assert index == self.applied_index + 1, f"entry {index} after {self.applied_index}"
         self._timeline.add(self.time_ns + self.applied_term)
         self.term_before = self.applied_term
+        if term - self.applied_term >= SKIPPED_TERMS:
+            self.awaits_raise = True
         self.applied_index, self.applied_term, self.time_ns = index, term, max(time_ns, self.time_ns)
         self.store.keys.locks.expire(self.time_ns)
         if self.staging is not None and self.staging.has_timed_out(self.time_ns):
@@ -233,7 +245,7 @@ class CatalogState:
 
     def _restore(self, part: RestorePart, request_id: bytes, author: Author) -> ApplyResult:
         """Adds one part of a restore to the staged state. The last part replaces the whole state by the staged one."""
-        if self.applied_index < part.lowest_index <= MAX_INDEX:
+        if part.lowest_index:
             self._jump_to(part.lowest_index)
         index = self.applied_index
         if part.number == 0:
@@ -267,7 +279,10 @@ class CatalogState:
         return ApplyResult(outcome, NOTHING_TOUCHED, keys, replaced)
 
     def _jump_to(self, index: int) -> None:
-        """Gives the last entry a higher index."""
+        """Gives the last entry this index, if it is higher."""
+        self.awaits_raise = False
+        if not self.applied_index < index <= MAX_INDEX:
+            return
         self.skipped_indexes += index - self.applied_index
         self.applied_index = index
         self._timeline = Timeline()  # the old one locates entries by their distance from the last
@@ -321,6 +336,8 @@ class CatalogState:
                 remove_query(self.store, query_id)
             case HistoryChange():
                 self.store.history.apply(command, moment)
+            case RaiseIndexes():
+                self.store.keys.lowest_lock_index = moment.index
             case RestorePart() | Transaction():
                 raise BadRequest("a command group cannot contain a restore or a transaction", field="command.group")
         invalidate_lost_sessions(self.store, moment)

@@ -13,5 +13,7 @@
 ``leadership``       the current leader, as consensus reports it
 ``configurations``   the current Raft configuration
 ``state_age``        the time since the state was last known to have every committed entry
+``fencing``          raises the indexes after a recovery without a backup, and holds back locks until then
+``lock_history``     the file that says whether the cluster has granted a lock
 ``log_time``         detects jumps of the wall clock, and a log whose date is in the future
 """

@@ -45,8 +45,10 @@ class KeyStore:
         self.restored_at = 0
         """The log index of the restore that imported keys with Consul's older indexes, or 0 if there was none."""
         self.lowest_lock_index = 0
-        """The minimum lock index of a new lock holder. It is higher than all lock indexes of the clusters from which this one was
-        restored."""
+        """The minimum lock index of a new lock holder. It is higher than all lock indexes that a restore or recovery has
+        discarded."""
+        self.was_locked = False
+        """Whether any key has ever been locked, even if it has been deleted since. It is also true if that is unknown."""
         self._journal = journal
         self._records: SortedRecords[KeyValue] = SortedRecords()
         self._changed: dict[bytes, tuple[KeyValue | None, KeyValue | None]] = {}
@@ -118,6 +120,9 @@ class KeyStore:
         holder = "" if new is None else new.session
         if holder != ("" if old is None else old.session):
             self.locks.set_holder(key, holder)
+            if holder and not self.was_locked:
+                self._journal.undo_with(partial(setattr, self, "was_locked", False))
+                self.was_locked = True
         self._records.set(key, new)
 
     def remove_prefix(self, prefix: bytes) -> None:
@@ -165,6 +170,7 @@ class KeyStore:
     def forget_changes(self) -> None:
         """Discards the recorded changes of the current command, and stores the records that ``load`` has queued."""
         if self._loaded:
+            self.was_locked = self.was_locked or any(map(attrgetter("lock_index"), self._loaded))
             self._records.extend(self._loaded)
             self._loaded = []
         if self._changed or self._removed:

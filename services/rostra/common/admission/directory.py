@@ -49,6 +49,8 @@ class NodeCredentials(msgspec.Struct, frozen=True, kw_only=True):
     """The index of the backup from which this server bootstrapped the cluster."""
     backup_time_s: int = 0
     """When that backup was saved, or 0 if it is unknown."""
+    backup_never_locked: bool = False
+    """Whether the cluster that saved it is known never to have granted a lock."""
 
     def knows(self, fingerprint: bytes) -> bool:
         """Whether the fingerprint belongs to a current or former CA of the node's cluster."""

@@ -70,6 +70,7 @@ class Meta(msgspec.Struct, rename="pascal", kw_only=True, frozen=True):
 
     Only a cluster that was started with ``-init`` has ``cluster_secrets``, which are the CA and the gossip keys. ``ancestors`` are
     the clusters from which this one descends through restores; in old files, only ``cluster_secrets`` lists them.
+    ``never_locked`` is set if the cluster is known never to have granted a lock.
     """
 
     format: str = FORMAT
@@ -84,6 +85,7 @@ class Meta(msgspec.Struct, rename="pascal", kw_only=True, frozen=True):
     cluster_secrets: ClusterSecrets | msgspec.UnsetType = msgspec.field(default=msgspec.UNSET, name="Heritage")
     ancestors: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     saved_at: int | msgspec.UnsetType = msgspec.UNSET
+    never_locked: bool | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def is_from_consul(self) -> bool:
@@ -92,11 +94,16 @@ class Meta(msgspec.Struct, rename="pascal", kw_only=True, frozen=True):
     @property
     def saved(self) -> BackupPoint:
         """The index, and the latest time at which it is known to have been current. The fallback is the snapshot ID, which ends with
-        milliseconds in both formats."""
+        milliseconds in both formats.
+
+        An old file counts as having locks, because it has no trace of deleted keys. A file from Consul does not, because a migration loses
+        no lock holder.
+        """
+        has_locks = self.never_locked is not True and not self.is_from_consul
         if self.saved_at is not msgspec.UNSET and 0 < self.saved_at < 10**12:
-            return BackupPoint(self.index, self.saved_at)
+            return BackupPoint(self.index, self.saved_at, has_locks)
         found = re.fullmatch(r"[0-9]+-[0-9]+-([0-9]{1,15})", self.id)
-        return BackupPoint(self.index, int(found[1]) // 1000 if found else 0)
+        return BackupPoint(self.index, int(found[1]) // 1000 if found else 0, has_locks)
 
     @property
     def lineage(self) -> tuple[str, ...]:
@@ -121,9 +128,10 @@ class _ConsulMeta(msgspec.Struct, rename="pascal", kw_only=True, frozen=True):
     cluster_secrets: ClusterSecrets | msgspec.UnsetType = msgspec.field(default=msgspec.UNSET, name="Heritage")
     ancestors: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     saved_at: int | msgspec.UnsetType = msgspec.UNSET
+    never_locked: bool | msgspec.UnsetType = msgspec.UNSET
 
 
-_SHARED_FIELDS: Final = ("id", "index", "term", "cluster", "datacenter", "time", "software", "cluster_secrets", "ancestors", "saved_at")
+_SHARED_FIELDS: Final = tuple(name for name in _ConsulMeta.__struct_fields__ if name not in ("version", "size"))
 
 
 class RecordStats(msgspec.Struct, rename="pascal", frozen=True):

@@ -22,12 +22,19 @@ class CommandGroup(Struct, frozen=True):
     """Set only in an empty group: see ``CatalogState.needs_alignment``."""
 
 
+class RaiseIndexes(Struct, frozen=True):
+    """Skips to ``lowest_index``, and makes the index of this entry the lowest lock index of later holders."""
+
+    lowest_index: int
+
+
 type Command = (
     Registration
     | Deregistration
     | CommandGroup
     | AutopilotChange
     | RestorePart
+    | RaiseIndexes
     | CoordinateUpdate
     | KeyOperation
     | Transaction

@@ -25,7 +25,7 @@ from rostra.common.model.access_rules import check_access_record, check_begin_ac
 from rostra.common.model.authors import AUTHOR_LEVEL, UNKNOWN, Author, encode_author
 from rostra.common.model.autopilot import AutopilotChange
 from rostra.common.model.catalog import NO_DEFINITION, CoordinateUpdate, Deregistration, Registration, RestorePart, RestoreTerms, Revived
-from rostra.common.model.changes import Command, CommandGroup
+from rostra.common.model.changes import Command, CommandGroup, RaiseIndexes
 from rostra.common.model.check_kinds import CHECK_KINDS
 from rostra.common.model.key_history import (
     HISTORY_LEVEL,
@@ -406,6 +406,14 @@ COMMANDS: Final[Sequence[CommandType[Any]]] = (
     CommandType("history", HistoryChange, HISTORY_LEVEL, history_change_to_proto, history_change_from_proto, check_history_change),
     CommandType("set_link", SetLink, LINK_LEVEL, set_link_to_proto, set_link_from_proto, lambda command: None),
     CommandType("remove_link", RemoveLink, LINK_LEVEL, remove_link_to_proto, remove_link_from_proto, lambda command: None),
+    CommandType(
+        "raise_indexes",
+        RaiseIndexes,
+        10,
+        lambda command: command_pb2.RaiseIndexes(lowest_index=command.lowest_index),
+        lambda message: RaiseIndexes(message.lowest_index),
+        lambda command: None,
+    ),
 )
 _BY_TYPE: Final = {each.type: each for each in COMMANDS}
 _BY_FIELD: Final = {each.field: each for each in COMMANDS}

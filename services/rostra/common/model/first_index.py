@@ -2,8 +2,8 @@
 (docs/design/consensus.md#indexes-after-a-recovery).
 
 Indexes must never decrease, because clients use them as fencing tokens. A lost cluster cannot report its last index, so a recovery
-estimates an upper bound from the index and the age of the backup. For large indexes it uses the *clock index*, which is derived from the
-wall clock alone.
+estimates an upper bound from the index and the age of the backup. That cannot account for an earlier recovery from another backup. A
+cluster with locks therefore continues at the *clock index*, which is derived from the wall clock alone, but does not fit into 32 bits.
 """
 
 from typing import Final, NamedTuple
@@ -28,13 +28,18 @@ MAX_INDEX: Final = 2**53 - 1
 """No restore jumps beyond this index."""
 CLOCK_SKEW_S: Final = 60
 """Clocks that differ by less cause no warning."""
+SKIPPED_TERMS: Final = 100_000
+"""How far a recovery with ``peers.json`` raises the Raft term. The catalog recognizes the recovery by this gap. Stored logs can have gaps
+of 1,000, from recoveries that must not raise the indexes now."""
 
 
 class BackupPoint(NamedTuple):
-    """The last index of a backup, and when it was current, in seconds since 1970. An unknown time is 0, which counts as very old."""
+    """The last index of a backup, and when it was current, in seconds since 1970. An unknown time is 0, which counts as very old.
+    ``has_locks`` is whether its cluster may have granted a lock."""
 
     last_index: int = 0
     time_s: int = 0
+    has_locks: bool = False
 
 
 NO_BACKUP: Final = BackupPoint()
@@ -62,7 +67,7 @@ def recovery_index(backup: BackupPoint, wall_s: float) -> int:
     if backup.last_index >= UNSIGNED_32_BITS:
         return by_clock if by_clock > backup.last_index else backup.last_index + FALLBACK_JUMP + max(growth, 0)
     estimate = backup.last_index + MARGIN + growth
-    return estimate if estimate < UNSIGNED_32_BITS else max(estimate, by_clock)
+    return max(estimate, by_clock) if backup.has_locks or estimate >= UNSIGNED_32_BITS else estimate
 
 
 def is_clear_of(index: int, backup: BackupPoint) -> bool:

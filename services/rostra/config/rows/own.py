@@ -70,7 +70,7 @@ ENGINE = (
         flags=("consensus-engine",), field="etcd.engine", choices=("raft", "etcd")),
     Key(WORKS, "raft_first_index", Kind.INT, 0,
         "First Raft log index of a new cluster; a recovery may choose a higher one. Only for a server that bootstraps a cluster alone. "
-        "If set to 1 on all servers, a restore does not raise indexes, so fencing tokens can decrease.", field="server.raft_first_index",
+        "If set to 1 on all servers, a recovery does not raise indexes, so fencing tokens can decrease.", field="server.raft_first_index",
         minimum=0),
     Key(WORKS, "etcd.endpoints", Kind.HOSTS, (), "Address or URL of an etcd member; repeatable. The default port is 2379.",
         flags=("etcd-endpoint",), field="etcd.endpoints"),

@@ -15,6 +15,7 @@ from typing import Final
 import msgspec
 
 from rostra.common.files.durable import sync_directory
+from rostra.common.model.first_index import SKIPPED_TERMS
 from rostra.common.text.document import plain_json
 from rostra.common.text.text_files import decode
 from rostra.consensus.core.configuration import Configuration, decode_configuration
@@ -26,9 +27,6 @@ from rostra.errors import BadRequest, Conflict
 log = logging.getLogger("rostra.consensus")
 
 FILE: Final = "peers.json"
-SKIPPED_TERMS: Final = 1000
-"""How far recovery raises the term. The lost servers may have held elections without this one, and those terms must not be reused, because
-Raft cannot distinguish two entries with the same index and term."""
 
 
 class Peer(msgspec.Struct, forbid_unknown_fields=True):
@@ -50,6 +48,8 @@ def recover_from_file(path: Path, store: DiskStore, snapshots: SnapshotStore, no
     configuration = _configuration(path, former, PeerId(node_id, found.store_id))
     data = configuration.encode()
     snapshot = None if found.snapshot is None else _copy(found.snapshot, data, snapshots)
+    # The lost servers may have held elections without this one. Those terms must not be reused, because Raft cannot distinguish two entries
+    # with the same index and term.
     state = msgspec.structs.replace(found.hard_state, term=found.hard_state.term + SKIPPED_TERMS, vote=None)
     store.replace_configurations(data, snapshot, state)
     path.unlink()

@@ -4,13 +4,16 @@ The programs in ``clients`` contain the assertions, and print one line for each 
 """
 
 import re
+import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
 
-from tests.interop.sdks.layouts import CHECK_RUNNER, LAYOUTS, MANAGEMENT_TOKEN, NODE
+from tests.interop.sdks.layouts import ACLS, CHECK_RUNNER, DNS_TOKEN, LAYOUTS, MANAGEMENT_TOKEN, NODE
 from tests.interop.sdks.toolchains import java, maven_project
+from tests.process.harness.deployment import durable_agent
+from tests.process.harness.http import index_of
 from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
@@ -87,6 +90,10 @@ def run_scene(target, deployment, node):
     return subprocess.run(command, env={}, capture_output=True, text=True, timeout=stretched(SCENE_LIMIT_S), check=False)
 
 
+def failures_in(done):
+    return dict(re.findall(r"^FAIL\t(.*)\t(.*)$", done.stdout, re.MULTILINE))
+
+
 @pytest.mark.timeout(1200)
 @pytest.mark.parametrize("client", ["orbitz", "vertx", "micronaut", "stork"])
 def test_the_client_registers_discovers_and_parses_every_response(build, layout, deployment, client):
@@ -94,9 +101,33 @@ def test_the_client_registers_discovers_and_parses_every_response(build, layout,
     done = run_scene(build / client / "target", deployment, SHARED_NODE if is_replica else NODE)
     print(done.stdout, done.stderr)
 
-    failures = dict(re.findall(r"^FAIL\t(.*)\t(.*)$", done.stdout, re.MULTILINE))
+    failures = failures_in(done)
     expected = CLIENT_FAULTS.get(client, {}) | (REPLICA_LIMITS.get(client, {}) if is_replica else {})
     assert failures.keys() == expected.keys(), failures
     for step, pattern in expected.items():
         assert re.search(pattern, failures[step])
     assert "PASS\twhole scene" in done.stdout
+
+
+@pytest.mark.timeout(1200)
+@pytest.mark.parametrize("has_locks", [False, True])
+def test_micronaut_with_its_32_bit_indexes_survives_the_recovery_of_a_cluster_without_locks(build, tmp_path, has_locks):
+    server = durable_agent(tmp_path, ACLS, DNS_TOKEN, node=NODE)
+    server.api.act_for(MANAGEMENT_TOKEN)
+    try:
+        server.start()
+        session = server.api.put("/v1/session/create").json()["ID"]
+        assert server.api.put(f"/v1/kv/saved?acquire={session}" if has_locks else "/v1/kv/saved").json()
+        server.cli("snapshot", "save", f"-token={MANAGEMENT_TOKEN}", backup := str(tmp_path / "last.snap"))
+        server.kill()
+        shutil.rmtree(server.data)
+        server.start()
+        server.cli("snapshot", "restore", f"-token={MANAGEMENT_TOKEN}", backup)
+        server.wait_until_ready()
+        assert index_of(server.api.get("/v1/kv/saved")) > 10**8
+        done = run_scene(build / "micronaut" / "target", server, NODE)
+    finally:
+        server.stop()
+    print(done.stdout, done.stderr)
+    works = failures_in(done).keys() == CLIENT_FAULTS["micronaut"].keys() and "PASS\twhole scene" in done.stdout
+    assert works is not has_locks

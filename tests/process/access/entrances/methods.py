@@ -88,6 +88,7 @@ COMMANDS: Final[Mapping[str, Fields]] = {
     "set_secrets": {"epoch": 1},
     "set_link": {"link": {"name": "east"}},
     "remove_link": {"name": "east"},
+    "raise_indexes": {"lowest_index": 2**40},
 }
 """Each kind of command, for the stream of writes."""
 OF_SERVERS: Final = (
@@ -101,6 +102,7 @@ OF_SERVERS: Final = (
     "set_secrets",
     "set_link",
     "remove_link",
+    "raise_indexes",
 )
 """The stream takes these from nobody."""
 

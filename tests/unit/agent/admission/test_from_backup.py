@@ -35,7 +35,7 @@ def test_a_sealed_backup_is_copied_as_a_plain_one_that_only_its_owner_reads(tmp_
     with pytest.raises(RostraError, match="-backup-key-file"):
         secrets_in_backup(starting(tmp_path, sealed))
     for loaded in (starting(tmp_path, sealed, f"-backup-key-file={key}"), starting(tmp_path, sealed, ROSTRA_BACKUP_KEY_FILE=str(key))):
-        assert secrets_in_backup(loaded) == (CLUSTER_SECRETS, "east", (0, 0))
+        assert secrets_in_backup(loaded) == (CLUSTER_SECRETS, "east", (0, 0, False))
         (copy,) = (tmp_path / "data" / "admission").iterdir()
         assert (copy.read_bytes(), copy.stat().st_mode & 0o077) == (FILE, 0)
 

@@ -20,7 +20,7 @@ from rostra.common.model.catalog import (
     RestorePart,
     Service,
 )
-from rostra.common.model.changes import CommandGroup
+from rostra.common.model.changes import CommandGroup, RaiseIndexes
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.keys import (
     CatalogVerb,
@@ -226,6 +226,7 @@ def test_each_operation_without_its_permission_is_named(store):
     "command",
     [
         RestorePart(b"r", 0, b"", last=True),
+        RaiseIndexes(2**40),
         SetAccess(StoredPolicy(ID_1, "p"), create=True),
         RemoveAccess(AccessKind.POLICY, ID_1),
         BeginAccess(),

@@ -24,7 +24,7 @@ from rostra.common.model.access import (
 from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration
 from rostra.common.model.catalog import Check, CoordinateUpdate, Deregistration, Node, Registration, RestorePart, Service
-from rostra.common.model.changes import CommandGroup
+from rostra.common.model.changes import CommandGroup, RaiseIndexes
 from rostra.common.model.commands import COMMANDS
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.key_history import HistoryChange
@@ -104,6 +104,7 @@ ALL = [
     set_query(ID_1, "", template=True),
     AutopilotChange(AutopilotConfiguration()),
     RestorePart(b"r" * 16, 0, b"", True),
+    RaiseIndexes(2**40),
     SetAccess(Policy(ID_1, "p"), create=True),
     RemoveAccess(AccessKind.POLICY, ID_1),
     BeginAccess(),

@@ -11,7 +11,7 @@ from rostra.catalog.backup.restore_upload import restore
 from rostra.common.model.catalog import RestorePart
 from rostra.common.model.commands import encode_command
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.first_index import MARGIN
+from rostra.common.model.first_index import MARGIN, clock_index
 from rostra.common.model.log_position import Relation
 from rostra.errors import Unavailable, UnknownOutcome
 from rostra.views.failover.upstreams import FixedUpstreams, Upstream
@@ -19,7 +19,7 @@ from rostra.views.hub import Hub
 
 from ...common.backup.consul_files import consuls_file, key
 from ..conftest import IDENTITY, stop
-from ..helpers import Book, load, registration, save
+from ..helpers import Book, load, op, registration, save
 from .lock_tokens import log_at, next_token
 
 
@@ -54,6 +54,15 @@ async def test_records_missing_keys_and_lock_indexes_jump_and_a_snapshot_keeps_t
         book.key(b"leader").modify_index,
     ):
         assert 5000 + MARGIN < index < 2 * MARGIN
+
+
+@pytest.mark.parametrize("in_consuls_format", [True, False])
+async def test_a_backup_of_a_cluster_that_has_granted_a_lock_continues_at_the_clock_index(in_consuls_format):
+    lost, book, earliest = log_at(0), Book(), clock_index(time.time())
+    next_token(lost)
+    lost.ok(op("delete", b"leader"))
+    file = b"".join(Backup(lost.state, "lost", "dc1", in_consuls_format=in_consuls_format, saved_at=int(time.time())).file())
+    assert (await restored(book, file)).index >= earliest
 
 
 async def test_a_watcher_from_before_the_jump_is_not_of_another_log():

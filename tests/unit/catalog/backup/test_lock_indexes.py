@@ -1,4 +1,4 @@
-"""After a restore from another cluster, new holders get lock indexes above all that the lost log gave out."""
+"""After a restore, new holders get lock indexes above all earlier ones."""
 
 from collections.abc import AsyncIterator
 
@@ -9,7 +9,8 @@ from rostra.catalog.backup.restore_upload import restore
 from rostra.common.model.catalog import RestorePart
 from rostra.common.model.first_index import FALLBACK_JUMP
 
-from ..helpers import Book, load, op, save
+from ...common.backup.consul_files import consuls_file, key
+from ..helpers import Book, load, op, registration, save, session
 from .lock_tokens import log_at, next_token
 
 
@@ -38,15 +39,25 @@ async def test_they_stay_high_after_a_snapshot_and_a_restore_of_an_own_backup():
     book = Book(load(save(book.state)))
     assert next_token(book, b"newer") == index
     await restored(book, file_of(book, "own"))
-    assert next_token(book, b"newest") == index
+    assert next_token(book, b"newest") > index
 
 
-@pytest.mark.parametrize(("index", "cluster"), [(0, "lost"), (FALLBACK_JUMP, "own")])
-async def test_they_go_on_from_the_file_in_a_short_log_or_the_same_cluster(index, cluster):
-    saved, book = log_at(0), log_at(index)
-    next_token(saved)
-    await restored(book, file_of(saved, cluster))
-    assert next_token(book) == 2
+@pytest.mark.parametrize("source", ["own", "another", "Consul"])
+async def test_they_rise_for_a_key_that_is_newer_than_the_file(source):
+    book = log_at(0)
+    file = consuls_file() if source == "Consul" else file_of(book, source)
+    highest = max(next_token(book) for _ in range(3))
+    await restored(book, file)
+    if source == "Consul":
+        book.ok(registration("a"))
+        book.ok(session())
+    assert next_token(book) > highest
+
+
+async def test_they_continue_after_a_migration_from_consul():
+    book = Book()
+    await restored(book, consuls_file(key("leader", LockIndex=1)))
+    assert (book.key(b"leader").lock_index, book.state.store.keys.lowest_lock_index) == (1, 0)
 
 
 @pytest.mark.parametrize("is_locked_meanwhile", [True, False])
@@ -64,7 +75,7 @@ async def test_a_restore_of_an_own_backup_repeats_none_that_was_issued_while_it_
     index = (await restored(book, file_of(book, "own"), between_parts=write)).index
     token = next_token(book)
     assert token > max(tokens)
-    assert token == (index if is_locked_meanwhile else 2)
+    assert token == index
 
 
 async def test_a_restore_warns_if_the_file_is_ahead_of_the_log():

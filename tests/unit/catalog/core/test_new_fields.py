@@ -18,7 +18,10 @@ from tests.process.deploy.previous import LAST, ROOT, NoHistory, commit_of
 
 STORED = ("rostra.v1.Command", "rostra.v1.StateFrame")
 LEVELS = {**FIELD_LEVELS, **{f"rostra.v1.Command.{row.field}": row.level for row in COMMANDS}}
-WITHOUT_LEVEL: dict[str, str] = {}
+WITHOUT_LEVEL = {
+    "rostra.v1.StatePreamble.never_locked": "decides only what a server proposes; without it, the records decide",
+    "rostra.v1.StatePreamble.awaits_raise": "decides only what a server proposes",
+}
 """New fields and enum values, by full name, each with the reason why a released server may skip it."""
 
 

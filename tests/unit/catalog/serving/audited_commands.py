@@ -21,7 +21,7 @@ from rostra.common.model.access import RemoveAccess as Remove
 from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration
 from rostra.common.model.catalog import Check, CoordinateUpdate, Deregistration, Node, Registration, RestorePart, Service
-from rostra.common.model.changes import Command, CommandGroup
+from rostra.common.model.changes import Command, CommandGroup, RaiseIndexes
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.key_history import HistoryChange
 from rostra.common.model.keys import CatalogVerb, CheckOperation, KeyOperation, KeyVerb, NodeOperation, ServiceOperation, Transaction
@@ -44,6 +44,7 @@ TOUCHED: list[tuple[Command, list[Change]]] = [
     (CommandGroup((Registration(N1), Deregistration("n2"))), [Change("register", "node", "n1"), Change("deregister", "node", "n2")]),
     (AutopilotChange(AutopilotConfiguration()), [Change("set", "autopilot configuration")]),
     (RestorePart(b"", 0, b"SECRET", True), [Change("restore", "backup")]),
+    (RaiseIndexes(1), [Change("raise", "indexes")]),
     (CoordinateUpdate("n1", Coordinate()), [Change("set", "coordinate", node="n1")]),
     (SET, [Change("set", "key", "app/x")]),
     (SetQuery(PreparedQuery(ID, session=SECRET), create=True), [Change("create", "prepared query", id=ID[:8])]),

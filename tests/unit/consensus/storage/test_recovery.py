@@ -135,4 +135,4 @@ def test_a_new_server_accepts_the_snapshot_after_many_recoveries(survivor: Survi
 
 def test_a_survivor_skips_the_terms_that_the_lost_servers_may_have_used(survivor: Survivor) -> None:
     survivor.recover([{"id": "n1", "address": "10.0.0.1:8300"}])
-    assert survivor.store.recover().hard_state == HardState(1002, cluster_id="cluster")
+    assert survivor.store.recover().hard_state == HardState(100_002, cluster_id="cluster")
