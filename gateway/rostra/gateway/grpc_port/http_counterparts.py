@@ -41,6 +41,7 @@ _COMMANDS: Final[Mapping[str, str]] = {
     "deregister": "PUT /v1/catalog/deregister",
     "autopilot": "PUT /v1/operator/autopilot/configuration",
     "restore": "PUT /v1/snapshot",
+    "raise_indexes": "PUT /v1/snapshot",
     "coordinate": "PUT /v1/coordinate/update",
     "transaction": "PUT /v1/txn",
     "create_session": "PUT /v1/session/create",
