@@ -18,6 +18,7 @@ from tests.process.deploy.previous import NoHistory, commit_of, prepared_version
 from tests.support.small_tables import SIZE, shrink_tables
 from tests.support.virtual_time import run
 
+from ..core.old_snapshots import as_old_snapshot
 from ..helpers import Book, content, load, op, registration, save, service
 
 pytestmark = pytest.mark.ci
@@ -141,4 +142,4 @@ def test_servers_agree_again_after_one_has_loaded_a_snapshot_of_the_release():
         assert indexes(each, topics) == before
         churn(each, range(40, 80))
         assert indexes(each) == before[: len(QUIET)]
-    assert save(book.state) == save(upgraded.state)
+    assert as_old_snapshot(save(book.state)) == as_old_snapshot(save(upgraded.state))  # only one knows that there was no lock
