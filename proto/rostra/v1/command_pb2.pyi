@@ -58,6 +58,7 @@ class Command(_message.Message):
     HISTORY_FIELD_NUMBER: _builtins.int
     SET_LINK_FIELD_NUMBER: _builtins.int
     REMOVE_LINK_FIELD_NUMBER: _builtins.int
+    RAISE_INDEXES_FIELD_NUMBER: _builtins.int
     request_id: _builtins.bytes
     """Chosen by the client. A repeated request with the same ID gets the first result."""
     @_builtins.property
@@ -154,6 +155,10 @@ class Command(_message.Message):
     def remove_link(self) -> Global___RemoveLink:
         """Remove a link to another cluster. Needs level 7 (see common.proto)."""
 
+    @_builtins.property
+    def raise_indexes(self) -> Global___RaiseIndexes:
+        """Raise the indexes after a recovery without a restore. Needs level 10 (see common.proto)."""
+
     def __init__(
         self,
         *,
@@ -181,12 +186,13 @@ class Command(_message.Message):
         history: _keys_pb2.HistoryChange | None = ...,
         set_link: Global___SetLink | None = ...,
         remove_link: Global___RemoveLink | None = ...,
+        raise_indexes: Global___RaiseIndexes | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["admit_node", b"admit_node", "author", b"author", "autopilot", b"autopilot", "begin_access", b"begin_access", "coordinate", b"coordinate", "create_session", b"create_session", "deregister", b"deregister", "destroy_session", b"destroy_session", "expire_tokens", b"expire_tokens", "group", b"group", "history", b"history", "key", b"key", "kind", b"kind", "note_member", b"note_member", "register", b"register", "remove_access", b"remove_access", "remove_link", b"remove_link", "remove_query", b"remove_query", "restore", b"restore", "set_access", b"set_access", "set_link", b"set_link", "set_query", b"set_query", "set_secrets", b"set_secrets", "transaction", b"transaction"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["admit_node", b"admit_node", "author", b"author", "autopilot", b"autopilot", "begin_access", b"begin_access", "coordinate", b"coordinate", "create_session", b"create_session", "deregister", b"deregister", "destroy_session", b"destroy_session", "expire_tokens", b"expire_tokens", "group", b"group", "history", b"history", "key", b"key", "kind", b"kind", "note_member", b"note_member", "raise_indexes", b"raise_indexes", "register", b"register", "remove_access", b"remove_access", "remove_link", b"remove_link", "remove_query", b"remove_query", "restore", b"restore", "set_access", b"set_access", "set_link", b"set_link", "set_query", b"set_query", "set_secrets", b"set_secrets", "transaction", b"transaction"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["admit_node", b"admit_node", "author", b"author", "autopilot", b"autopilot", "begin_access", b"begin_access", "coordinate", b"coordinate", "create_session", b"create_session", "deregister", b"deregister", "destroy_session", b"destroy_session", "expire_tokens", b"expire_tokens", "group", b"group", "history", b"history", "key", b"key", "kind", b"kind", "note_member", b"note_member", "register", b"register", "remove_access", b"remove_access", "remove_link", b"remove_link", "remove_query", b"remove_query", "request_id", b"request_id", "restore", b"restore", "set_access", b"set_access", "set_link", b"set_link", "set_query", b"set_query", "set_secrets", b"set_secrets", "transaction", b"transaction"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["admit_node", b"admit_node", "author", b"author", "autopilot", b"autopilot", "begin_access", b"begin_access", "coordinate", b"coordinate", "create_session", b"create_session", "deregister", b"deregister", "destroy_session", b"destroy_session", "expire_tokens", b"expire_tokens", "group", b"group", "history", b"history", "key", b"key", "kind", b"kind", "note_member", b"note_member", "raise_indexes", b"raise_indexes", "register", b"register", "remove_access", b"remove_access", "remove_link", b"remove_link", "remove_query", b"remove_query", "request_id", b"request_id", "restore", b"restore", "set_access", b"set_access", "set_link", b"set_link", "set_query", b"set_query", "set_secrets", b"set_secrets", "transaction", b"transaction"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["register", "deregister", "group", "autopilot", "restore", "coordinate", "key", "transaction", "create_session", "destroy_session", "set_access", "remove_access", "begin_access", "expire_tokens", "set_query", "remove_query", "admit_node", "note_member", "set_secrets", "history", "set_link", "remove_link"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["register", "deregister", "group", "autopilot", "restore", "coordinate", "key", "transaction", "create_session", "destroy_session", "set_access", "remove_access", "begin_access", "expire_tokens", "set_query", "remove_query", "admit_node", "note_member", "set_secrets", "history", "set_link", "remove_link", "raise_indexes"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -447,6 +453,30 @@ class RestoreTerms(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RestoreTerms: _TypeAlias = RestoreTerms  # noqa: Y015
+
+@_typing.final
+class RaiseIndexes(_message.Message):
+    """RaiseIndexes keeps the indexes of lost writes from being issued again. Later holders of a lock get at least the index of this entry as
+    their lock index.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LOWEST_INDEX_FIELD_NUMBER: _builtins.int
+    lowest_index: _builtins.int
+    """The catalog skips indexes, so that the index of this entry is at least this value. Ignored from 2^53 on."""
+    def __init__(
+        self,
+        *,
+        lowest_index: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["lowest_index", b"lowest_index"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RaiseIndexes: _TypeAlias = RaiseIndexes  # noqa: Y015
 
 @_typing.final
 class DestroySession(_message.Message):
@@ -1421,6 +1451,8 @@ class StatePreamble(_message.Message):
     ANCESTORS_FIELD_NUMBER: _builtins.int
     LOWEST_LOCK_INDEX_FIELD_NUMBER: _builtins.int
     SKIPPED_INDEXES_FIELD_NUMBER: _builtins.int
+    NEVER_LOCKED_FIELD_NUMBER: _builtins.int
+    AWAITS_RAISE_FIELD_NUMBER: _builtins.int
     format_version: _builtins.int
     """Format version; 1 today."""
     applied_index: _builtins.int
@@ -1436,9 +1468,13 @@ class StatePreamble(_message.Message):
     date_lead_ns: _builtins.int
     """How far the date is ahead of time_ns. It is used only for display, so it needs no level."""
     lowest_lock_index: _builtins.int
-    """Lowest lock index of a new holder, set by RestorePart.raises_lock_indexes."""
+    """Lowest lock index of a new holder, set by RestorePart.raises_lock_indexes or RaiseIndexes."""
     skipped_indexes: _builtins.int
-    """How far applied_index is above the position of its entry in the log, because of RestorePart.lowest_index."""
+    """How far applied_index is above the position of its entry in the log, because of RestorePart.lowest_index or RaiseIndexes."""
+    never_locked: _builtins.bool
+    """Whether the cluster is known never to have granted a lock. It affects only what a server proposes, so it needs no level."""
+    awaits_raise: _builtins.bool
+    """Whether the indexes have yet to be raised after a recovery with peers.json. Like never_locked, it needs no level."""
     @_builtins.property
     def ancestors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The clusters that restores have named in RestorePart.ancestors, the latest last."""
@@ -1456,10 +1492,12 @@ class StatePreamble(_message.Message):
         ancestors: _abc.Iterable[_builtins.str] | None = ...,
         lowest_lock_index: _builtins.int = ...,
         skipped_indexes: _builtins.int = ...,
+        never_locked: _builtins.bool = ...,
+        awaits_raise: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ancestors", b"ancestors", "applied_index", b"applied_index", "applied_term", b"applied_term", "date_lead_ns", b"date_lead_ns", "forgotten_floor", b"forgotten_floor", "format_version", b"format_version", "keys_restored_at", b"keys_restored_at", "lowest_lock_index", b"lowest_lock_index", "skipped_indexes", b"skipped_indexes", "time_ns", b"time_ns"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ancestors", b"ancestors", "applied_index", b"applied_index", "applied_term", b"applied_term", "awaits_raise", b"awaits_raise", "date_lead_ns", b"date_lead_ns", "forgotten_floor", b"forgotten_floor", "format_version", b"format_version", "keys_restored_at", b"keys_restored_at", "lowest_lock_index", b"lowest_lock_index", "never_locked", b"never_locked", "skipped_indexes", b"skipped_indexes", "time_ns", b"time_ns"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

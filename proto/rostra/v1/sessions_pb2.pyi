@@ -69,7 +69,9 @@ class Session(_message.Message):
     node: _builtins.str
     """Name of its node. If a new session has none, it is bound to the responding server, and to the check "serfHealth" there."""
     lock_delay_ns: _builtins.int
-    """Lock delay in nanoseconds: how long the session's keys cannot be locked after it is invalidated."""
+    """Lock delay in nanoseconds: how long the session's keys cannot be locked after it is invalidated. In Elect, and in
+    CreateSession at the gRPC port, 0 means 15 s; set 1 for no delay.
+    """
     behavior: Global___SessionBehavior.ValueType
     """What happens to these keys."""
     ttl: _builtins.str
@@ -158,7 +160,7 @@ class CreateSessionRequest(_message.Message):
 
     @_builtins.property
     def session(self) -> Global___Session:
-        """The session. ID and indexes are ignored."""
+        """The session. ID and indexes are ignored. At the gRPC port, a session with neither a TTL nor a check is bound to "serfHealth"."""
 
     def __init__(
         self,
@@ -461,8 +463,7 @@ class ElectRequest(_message.Message):
     @_builtins.property
     def session(self) -> Global___Session:
         """The session to create; it is destroyed when the stream closes. An empty or zero TTL means 15 s. Without a node, it is bound to the
-        node that receives the call, and to its check "serfHealth". With that check, a lock delay of 0 means 15 s, except after a broken
-        stream. Absent: all these defaults, with a lock delay of 15 s.
+        node that receives the call, and to its check "serfHealth". Absent: all defaults.
         """
 
     def __init__(
@@ -498,7 +499,9 @@ class ElectResponse(_message.Message):
     session: _builtins.str
     """ID of the caller's session."""
     lock_index: _builtins.int
-    """The fencing token, greater than that of every earlier leader; 0 while the caller is not the leader."""
+    """The fencing token, greater than that of every earlier leader; 0 while the caller is not the leader. It is the key's modify index when
+    the caller acquired the lock, not the key's lock index.
+    """
     leader_value: _builtins.bytes
     """The value of the current leader, if there is one."""
     def __init__(
