@@ -54,7 +54,7 @@ def test_a_failed_check_is_shown_with_its_reason_and_in_the_stream(node: Deploym
         assert (now["cluster"]["state"], now["datacenters"]) == ("passing", ["dc1"])
         first, *_ = api.get("/v1/console/find?q=app-9").json()["hits"]
         assert (first["kind"], first["name"]) == ("node", "app-9")
-        assert api.get("/v1/console/impact?node=app-9").json()["services"] == [{"service": "web", "usable": 0, "left": 0}]
+        assert api.get("/v1/console/impact?node=app-9").json()["services"] == [{"service": "web", "usable": 0, "left": 0, "lost": 0}]
     finally:
         api.deregister("app-9")
 

@@ -44,6 +44,8 @@ def by_autopilot(found: AutopilotState, expired: Container[str] = (), gossip_ser
     voters = [row for row in rows if row["voter"]]
     healthy, needed = sum(row["healthy"] for row in voters), _quorum(len(voters), on_etcd=on_etcd)
     can_lose = min(found.failure_tolerance, max(0, healthy - needed))
+    # A server is essential if writes fail without it. One that is already unhealthy adds nothing to the quorum.
+    rows = [{**row, "essential": row["voter"] and row["healthy"] and not can_lose} for row in rows]
     state = "passing" if found.healthy and all(row["healthy"] for row in rows) and len(voters) >= expected else "warning"
     if healthy < needed:  # "at most": a server notices that its disk is full only when it writes
         state = "critical"
@@ -220,6 +222,7 @@ def _gossip_row(server: Member, *, is_expired: bool) -> Fields:
         "leader": False,
         "voter": True,
         "healthy": False,
+        "essential": False,
         "serf_status": server.status.value,
         "version": server.tags.get("build", ""),
         "last_index": 0,

@@ -91,7 +91,10 @@ class Lists:
 
     async def impact(self, request: Request, options: ReadOptions = NON_BLOCKING) -> Fields:
         node = read.required(request.parameters, "node")
-        return await self._fetch_fields(request, lambda client: client.get_node_impact(node, options), service="", node="")
+        service, service_id = request.parameters.get("service"), request.parameters.get("id")
+        return await self._fetch_fields(
+            request, lambda client: client.get_node_impact(node, options, service=service, service_id=service_id), service=service, node=""
+        )
 
     async def locks(self, request: Request, options: ReadOptions = NON_BLOCKING) -> Fields:
         """Lists the locked keys. ``next`` is percent-encoded, because a key may contain any bytes."""

@@ -6,6 +6,7 @@
 ``rows``           services, nodes and instances with their health; pure
 ``row_cache``      caches the rows of all services and nodes until they change
 ``check_summary``  when the checks of each service and node last changed, for the first list
+``transitions``    when each instance and node last changed its state
 ``window``         filters and sorts rows, and selects those on the screen; pure
 ``overview``       the current problems, worst first; pure
 ``impact``         what the failure of a node would affect; pure

@@ -4,7 +4,7 @@ It counts the current instances, and then undoes the catalog's recent changes on
 *effect*, and its ``moves`` are the instances whose state it changed, each with its state before and after.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from msgspec import Struct
@@ -20,6 +20,8 @@ from rostra.v1 import console_pb2
 HOUR_MS: Final = 3_600_000
 DAY_MS: Final = 24 * HOUR_MS
 MAX_STEPS: Final = 240
+MAX_ELECTION_MS: Final = 5000
+"""A shorter time between two leaders is an ordinary election, which hardly delays a change of health."""
 
 
 class HistoryPoint(Struct, frozen=True, gc=False):
@@ -45,6 +47,8 @@ class ServiceHistory:
         self._known_since_ms = known_since_ms(state.changes, with_keys=False, now_ms=now_ms)
         self._from_ms = max(now_ms - min(request.last_ms or HOUR_MS, DAY_MS), self._known_since_ms)
         self._effects = tuple(state.changes.effects)
+        self._term_changes = tuple(state.changes.term_changes)
+        self._term, self._last_entry_ns = state.applied_term, state.date_ns
         self._counts = self._current_counts(state)
         self._selected: dict[tuple[str, str], bool] = {}
         """For each node and service name, whether its instances match the request and are visible to the caller."""
@@ -73,6 +77,21 @@ class ServiceHistory:
         """Returns the response, without ``meta``."""
         steps = map(_step_to_proto, reversed(self._steps))
         return console_pb2.GetServiceHistoryResponse(now_ms=self._now_ms, reaches_ms=self._known_since_ms, steps=steps)
+
+    def leaderless(self, lost_at_ns: Mapping[int, int], *, has_leader: bool) -> list[console_pb2.Period]:
+        """Returns the periods in which there may have been no leader. ``lost_at_ns`` says when this server lost the leader of a term.
+
+        If the server was down at that time, it knows only that the leader lasted until the term's last log entry.
+        """
+
+        def end_of_term_ms(term: int, last_entry_ns: int) -> int:
+            return max(last_entry_ns, lost_at_ns.get(term, 0)) // MILLISECOND_NS
+
+        periods = [(end_of_term_ms(each.term, each.last_ns), each.next_ns // MILLISECOND_NS) for each in self._term_changes]
+        periods = [(start, end) for start, end in periods if end - start >= MAX_ELECTION_MS and end > self._from_ms]
+        if not has_leader:
+            periods.append((min(end_of_term_ms(self._term, self._last_entry_ns), self._now_ms), self._now_ms))
+        return [console_pb2.Period(from_ms=max(start, self._from_ms), until_ms=end) for start, end in periods]
 
     def _current_counts(self, state: CatalogState) -> list[int]:
         store = state.store

@@ -162,7 +162,7 @@ def hit_to_proto(hit: Hit) -> console_pb2.Hit:
 
 
 def impact_to_proto(impact: Impact) -> console_pb2.ServiceImpact:
-    return console_pb2.ServiceImpact(service=impact.service, usable=impact.usable, left=impact.left)
+    return console_pb2.ServiceImpact(service=impact.service, usable=impact.usable, left=impact.left, lost=impact.lost)
 
 
 def state_to_proto(state: State) -> console_pb2.HealthState.ValueType:

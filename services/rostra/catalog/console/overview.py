@@ -19,11 +19,14 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.catalog.console.change_lists import ChangeVisibility, known_since_ms
+from rostra.catalog.console.impact import is_lost_with_node
 from rostra.catalog.console.rows import MILLISECOND_NS, NodeRow, ServiceRow
 from rostra.catalog.store.changes import Changes
 from rostra.catalog.store.effects import EffectKind
 from rostra.catalog.store.health_summary import State
+from rostra.catalog.store.store import Store, fold
 from rostra.common.access.caller import Caller
+from rostra.common.model.catalog import Service
 
 MAX_PROBLEMS: Final = 100
 MAX_MAINTENANCE: Final = 20
@@ -80,15 +83,15 @@ class Problems:
         self._found: list[Problem] = []
         self._maintenance: list[Problem] = []
         """Ranked separately: services without a usable instance, then nodes, then other services."""
-        self._lost: dict[str, ServiceRow] = {}
-        """The services without a usable instance, by key."""
+        self._lost: dict[str, str] = {}
+        """The names of the services without a usable instance, by key."""
         self._reduced: dict[str, str] = {}
         """The names of the services that have a warning only because of their nodes, by key."""
 
     def add_service(self, row: ServiceRow) -> None:
         self._services[row.state] += 1
         if row.state is State.CRITICAL:
-            self._lost[row.key] = row
+            self._lost[row.key] = row.name
             self._found.append(_service_problem(0, row))
         elif row.state is State.WARNING and row.own_faults:
             self._found.append(_service_problem(2 if State.CRITICAL in row.instances else 3, row))
@@ -104,34 +107,37 @@ class Problems:
         elif row.state is State.MAINTENANCE:
             self._maintenance.append(_node_problem(1, row))
 
-    def overview(self, services_on: Callable[[str], Sequence[str]]) -> Overview:
-        """Returns the overview of all added rows. ``services_on`` returns the key of the service of each instance on the node with that
-        name."""
+    def overview(self, store: Store, services_on: Callable[[str], Sequence[Service]]) -> Overview:
+        """Returns the overview of all added rows. ``services_on`` returns the visible instances on the node with that lowercase name."""
         self._found.sort(key=_order)
         self._maintenance.sort(key=_order)
         return Overview(
             services=self._services,
             nodes=self._nodes,
-            problems=[self._with_node_details(problem, services_on) for problem in self._found[:MAX_PROBLEMS]],
+            problems=[self._with_node_details(problem, store, services_on) for problem in self._found[:MAX_PROBLEMS]],
             problem_count=len(self._found),
-            maintenance=[self._with_node_details(each, services_on) for each in self._maintenance[:MAX_MAINTENANCE]],
+            maintenance=[self._with_node_details(each, store, services_on) for each in self._maintenance[:MAX_MAINTENANCE]],
         )
 
-    def _with_node_details(self, problem: Problem, services_on: Callable[[str], Sequence[str]]) -> Problem:
+    def _with_node_details(self, problem: Problem, store: Store, services_on: Callable[[str], Sequence[Service]]) -> Problem:
         """Adds to a node's problem its number of instances, the services that it degrades, and those without a usable instance since it
         failed."""
         if not problem.node:
             return problem
-        services = services_on(problem.node)
+        node = fold(problem.node)
+        services = services_on(node)
         if problem.state is State.MAINTENANCE:
             return replace(problem, instances=len(services))
-        lost = sorted(set(services) & self._lost.keys()) if problem.state is State.CRITICAL else ()
-        names = [self._lost[key].name for key in lost if self._lost[key].since_ms >= problem.since_ms]
-        reduced = [self._reduced[key] for key in sorted(set(services) & self._reduced.keys())]
+        affected, lost = {fold(service.name) for service in services}, []
+        if problem.state is State.CRITICAL:
+            node_checks = store.checks_of(node, "")
+            affected = {fold(each.name) for each in services if is_lost_with_node((*node_checks, *store.checks_of(node, fold(each.id))))}
+            lost = [self._lost[key] for key in sorted(affected & self._lost.keys())]
+        reduced = [self._reduced[key] for key in sorted(affected & self._reduced.keys())]
         return replace(
             problem,
             instances=len(services),
-            lost_services=names[:MAX_NAMES],
+            lost_services=lost[:MAX_NAMES],
             reduced_services=reduced[:MAX_NAMES],
             reduced_count=len(reduced),
         )

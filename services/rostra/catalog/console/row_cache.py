@@ -13,13 +13,16 @@ from operator import itemgetter
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from rostra.catalog.console.check_summary import BATCH_SIZE, CheckSummary
 from rostra.catalog.console.rows import NodeRow, ServiceRow, ServiceTally, node_row
+from rostra.catalog.console.transitions import Transition, Transitions
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.store.health_summary import HealthSummary, summarize_health, summarize_node
 from rostra.catalog.store.store import Store, fold
-from rostra.catalog.store.visibility import CATALOG, sees_check, sees_node, visible_set
+from rostra.catalog.store.tables import Key
+from rostra.catalog.store.visibility import CATALOG, sees_check, sees_node, sees_service, visible_set
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.loop.time_slices import CHECK_EVERY, TimeSlice
@@ -45,7 +48,10 @@ class _CachedRow[Row: (ServiceRow, NodeRow)](Struct, frozen=True, gc=False):
 class HealthRows:
     """The cached rows for one visible set. Both lists are at least as new as the state at the time of the call."""
 
-    def __init__(self, state: Callable[[], CatalogState], members: Callable[[], Mapping[str, Member]], caller: Caller) -> None:
+    def __init__(
+        self, state: Callable[[], CatalogState], members: Callable[[], Mapping[str, Member]], caller: Caller, transitions: Transitions
+    ) -> None:
+        self._transitions = transitions
         self._state = state
         self._members = members
         self._caller = caller
@@ -65,6 +71,7 @@ class HealthRows:
         async with self._lock:
             state, time_slice, current = self._start_pass(), TimeSlice(), {}
             as_of, index_of = state.applied_index, state.topics.of
+            await self._transitions.update(state.changes)
             if self._sees_all and not self._services:
                 self._summary = await CheckSummary.of(state, time_slice)
             summary = self._summary
@@ -87,6 +94,7 @@ class HealthRows:
         async with self._lock:
             state, time_slice, current = self._start_pass(), TimeSlice(), {}
             as_of, index_of, members = state.applied_index, state.topics.of, self._members()
+            await self._transitions.update(state.changes)
             for number, key in enumerate(state.store.nodes.keys()):
                 if number % CHECK_EVERY == 0 and time_slice.is_over():
                     await time_slice.next()
@@ -100,6 +108,11 @@ class HealthRows:
                 current[key] = cached
             self._nodes = current
             return [cached.row for cached in current.values() if cached.row is not None]
+
+    async def transitions(self) -> Transitions:
+        """Returns the last changes of all instances, including those that the caller may not see."""
+        await self._transitions.update(self._state().changes)
+        return self._transitions
 
     def services_on(self, node: str) -> list[Service]:
         """Returns the visible services on the node with this lowercase name."""
@@ -127,13 +140,13 @@ class HealthRows:
         if summary is not None and (row := await self._service_from_summary(store, name, summary, time_slice)) is not None:
             return row
         # The tally adds up the instances into the service's row. A node's "standing" is its health according to its own checks.
-        tally, standings = ServiceTally(), self._standings
+        tally, standings = ServiceTally(self._visible_transitions(name)), self._standings
         for number, (key, service, checks) in enumerate(store.services_named(fold(name))):
             if number % CHECK_EVERY == CHECK_EVERY - 1 and time_slice.is_over():
                 await time_slice.next()
             node = standings[key[0]] if key[0] in standings else self._standing(store, key[0])
             if node is not None and (self._sees_all or self._caller.allows(Resource.SERVICE, Level.READ, service.name)):
-                tally.add(service, node, checks)
+                tally.add(key, service, node, checks)
         return tally.row(name)
 
     async def _service_from_summary(self, store: Store, name: str, summary: CheckSummary, time_slice: TimeSlice) -> ServiceRow | None:
@@ -146,7 +159,8 @@ class HealthRows:
         keys = store.instance_keys(key)
         if use is None or use.instances != len(keys):
             return None
-        tally, unhealthy, latest_ns = ServiceTally(), summary.unhealthy.get(key, ()), summary.service_ns.get(key, 0)
+        tally = ServiceTally(self._visible_transitions(name))
+        unhealthy, latest_ns = summary.unhealthy.get(key, ()), summary.service_ns.get(key, 0)
         for start in range(0, len(keys), BATCH_SIZE):
             if time_slice.is_over():
                 await time_slice.next()
@@ -154,17 +168,24 @@ class HealthRows:
         for each in unhealthy:
             service, node = store.services.get(each), self._standing(store, each[0])
             if service is not None and node is not None:
-                tally.add(service, node, store.checks_of(*each))
+                tally.add(each, service, node, store.checks_of(*each))
         if len(keys) > len(unhealthy):
-            tally.add_passing(len(keys) - len(unhealthy), latest_ns)
+            tally.add_passing(len(keys) - len(unhealthy), latest_ns, has_checks=bool(summary.service_ns.get(key)))
         return tally.row(name, use.tags.copy())
+
+    def _visible_transitions(self, service: str) -> Mapping[Key, Transition]:
+        found = self._transitions.of_service(fold(service))
+        return (
+            found if self._sees_all else {key: each for key, each in found.items() if sees_service(self._caller, each.effect.node, service)}
+        )
 
     def _node(self, store: Store, key: str, node: Node, version: str) -> NodeRow | None:
         if not self._sees_all and not sees_node(self._caller, node.name):
             return None
+        standing = summarize_health(store.checks_of(key, ""))
         return node_row(
             node,
-            summarize_health(store.checks_of(key, "")),
+            replace(standing, since_ns=max(standing.since_ns, self._transitions.node_since_ns(key, standing.state))),
             serf_health=store.checks.get((key, fold(SERF_HEALTH))),
             is_server=(key, CONSUL_SERVICE) in store.services,
             version=version,
@@ -187,6 +208,7 @@ class RowCache:
         self._members = members
         self._rows: dict[str, tuple[HealthRows, float]] = {}
         """The rows and the time of their last use, least recently used first."""
+        self._transitions = Transitions()
 
     def __len__(self) -> int:
         return len(self._rows)
@@ -197,7 +219,7 @@ class RowCache:
         for resource in CATALOG:
             caller.allows_all(resource, Level.READ, "")  # in report-only mode every caller sees everything; this logs what would be denied
         known = self._rows.pop(name, None)
-        rows = HealthRows(self._state, self._members, caller) if known is None else known[0]
+        rows = HealthRows(self._state, self._members, caller, self._transitions) if known is None else known[0]
         self._rows[name] = (rows, now)
         while len(self._rows) > MAX_VISIBLE_SETS:
             del self._rows[next(iter(self._rows))]
@@ -208,3 +230,5 @@ class RowCache:
         for name, (_, used) in tuple(self._rows.items()):
             if now - used >= IDLE_TIMEOUT_S:
                 del self._rows[name]
+                if not self._rows:
+                    self._transitions = Transitions()

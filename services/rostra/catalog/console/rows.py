@@ -10,7 +10,9 @@ from typing import Final, Protocol
 from msgspec import Struct
 from msgspec.structs import replace
 
+from rostra.catalog.console.transitions import Transition
 from rostra.catalog.store.health_summary import HealthSummary, State, has_critical, summarize_health, worse
+from rostra.catalog.store.tables import Key
 from rostra.common.model.address_parsing import endpoint_of
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance
 
@@ -118,21 +120,26 @@ class InstanceRow(Struct, frozen=True, gc=False):
 
 
 class ServiceTally:
-    """Accumulates the instances of one service into its row."""
+    """Accumulates the instances of one service into its row. ``transitions`` has the last known change of each instance."""
 
     __slots__ = (
         "_failing_in_maintenance",
         "_fault_reasons",
         "_first_ns",
+        "_has_checks",
         "_instances",
         "_latest_ns",
         "_own_faults",
         "_passing",
         "_reasons",
         "_tags",
+        "_transitions",
     )
 
-    def __init__(self) -> None:
+    def __init__(self, transitions: Mapping[Key, Transition]) -> None:
+        self._transitions = transitions
+        self._has_checks = False
+        """Whether a passing instance has a check of its own."""
         self._instances: Counter[State] = Counter()
         self._tags: list[tuple[str, ...]] = []
         self._reasons: Counter[str] = Counter()
@@ -146,7 +153,7 @@ class ServiceTally:
         self._failing_in_maintenance = 0
         self._passing = 0
 
-    def add(self, service: Service, node: HealthSummary, checks: Sequence[Check]) -> None:
+    def add(self, key: Key, service: Service, node: HealthSummary, checks: Sequence[Check]) -> None:
         """Adds an instance, given the health of its node (from ``summarize_node``) and its own checks."""
         self._tags.append(service.tags)
         since_ns = node.since_ns
@@ -158,20 +165,23 @@ class ServiceTally:
                     since_ns = check.status_since_ns
             else:
                 self._passing += 1
+                if checks:
+                    self._has_checks = True
                 if since_ns > self._latest_ns:
                     self._latest_ns = since_ns
                 return
-        self._add_unhealthy(node, checks)
+        self._add_unhealthy(key, node, checks)
 
-    def add_passing(self, count: int, latest_ns: int) -> None:
+    def add_passing(self, count: int, latest_ns: int, *, has_checks: bool) -> None:
         """Adds passing instances. The last of them started passing at ``latest_ns``. Their tags are not counted."""
         self._passing += count
+        self._has_checks |= has_checks
         self._latest_ns = max(self._latest_ns, latest_ns)
 
-    def _add_unhealthy(self, node: HealthSummary, checks: Sequence[Check]) -> None:
+    def _add_unhealthy(self, key: Key, node: HealthSummary, checks: Sequence[Check]) -> None:
         own = summarize_health(checks)
         both = worse(node, own)
-        state, since_ns = both.state, both.since_ns
+        state, since_ns = both.state, _since_ns(both, self._transitions.get(key))
         self._instances[state] += 1
         self._latest_ns = max(self._latest_ns, since_ns)
         self._first_ns[state] = min(since_ns, self._first_ns.get(state, since_ns))
@@ -194,8 +204,9 @@ class ServiceTally:
         if not self._instances:
             return None
         state = self._state()
-        since_ns = self._latest_ns
-        if state not in (State.PASSING, State.CRITICAL):
+        if state in (State.PASSING, State.CRITICAL):
+            since_ns = self._last_change_ns(state)
+        else:
             missing = (State.MAINTENANCE,) if state is State.MAINTENANCE else (State.WARNING, State.CRITICAL)
             since_ns = min(self._first_ns[each] for each in missing if each in self._first_ns)
         reason, count = _most_frequent(self._reasons)
@@ -216,6 +227,14 @@ class ServiceTally:
             failing_in_maintenance=self._failing_in_maintenance,
             text=_text((name, *tags)),
         )
+
+    def _last_change_ns(self, state: State) -> int:
+        """Returns the time of the last change of a passing or critical service, or 0 if it is unknown. The removal of an instance counts
+        only if the instance had kept the service from this state."""
+        preventing = USABLE if state is State.CRITICAL else (State.WARNING, State.CRITICAL, State.MAINTENANCE)
+        changed_ns = max((each.effect.time_ns for each in self._transitions.values() if each.after or each.before in preventing), default=0)
+        is_known = changed_ns or self._has_checks or state is State.CRITICAL
+        return max(changed_ns, self._latest_ns) if is_known else 0
 
     def _counted_tags(self) -> Mapping[str, int]:
         tags: Counter[str] = Counter()
@@ -250,10 +269,17 @@ def node_row(node: Node, standing: HealthSummary, *, serf_health: Check | None, 
     )
 
 
-def instance_row(instance: ServiceInstance, standing: HealthSummary) -> InstanceRow:
-    """Returns an instance's row. ``standing`` is the combined result of its checks. Its key sorts by service ID, then by node."""
+def instance_row(instance: ServiceInstance, standing: HealthSummary, transition: Transition | None) -> InstanceRow:
+    """Returns an instance's row. ``standing`` is the combined result of its checks, and ``transition`` its last known change. Its key sorts
+    by service ID, then by node."""
     key = f"{instance.service.id}{SEPARATOR}{instance.node.name}".lower()
-    return InstanceRow(key, instance, standing.state, standing.since_ns // MILLISECOND_NS)
+    # A passing node says nothing about the age of an instance.
+    is_known = transition is not None or standing.state is not State.PASSING or any(check.service_id for check in instance.checks)
+    return InstanceRow(key, instance, standing.state, _since_ns(standing, transition) // MILLISECOND_NS if is_known else 0)
+
+
+def _since_ns(standing: HealthSummary, transition: Transition | None) -> int:
+    return standing.since_ns if transition is None else max(standing.since_ns, transition.effect.time_ns)
 
 
 def _most_frequent(reasons: Mapping[str, int]) -> tuple[str, int]:

@@ -25,8 +25,11 @@ MAX_KEYS: Final = 100_000
 """Maximum number of keys that a substring search covers. Beyond these, it finds only keys that start with the text."""
 
 
-async def instances(store: Store, caller: Caller, *, service: str, node: str, service_id: str = "") -> AsyncIterator[InstanceRow]:
+async def instances(
+    store: Store, caller: Caller, rows: HealthRows, *, service: str, node: str, service_id: str = ""
+) -> AsyncIterator[InstanceRow]:
     """Yields the visible instances of a service, on a node, or both. Names and IDs must be lowercase; an empty one matches any."""
+    transitions = await rows.transitions()
     if service:
         keys = [key for key in store.instance_keys(service) if not node or key[0] == node]
     else:
@@ -36,7 +39,7 @@ async def instances(store: Store, caller: Caller, *, service: str, node: str, se
             continue
         instance = store.instance(key)
         if instance is not None and sees_service(caller, instance.node.name, instance.service.name):
-            yield instance_row(instance, summarize_health(instance.checks))
+            yield instance_row(instance, summarize_health(instance.checks), transitions.of_service(fold(instance.service.name)).get(key))
 
 
 async def search(finder: Finder, store: Store, caller: Caller, rows: HealthRows, sees_key: Callable[[bytes], bool]) -> list[Hit]:

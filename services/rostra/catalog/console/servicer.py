@@ -111,7 +111,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         async for node in in_slices(await rows.nodes(), await start_request()):
             problems.add_node(node)
         state = self._state
-        overview = problems.overview(lambda node: [fold(service.name) for service in rows.services_on(fold(node))])
+        overview = problems.overview(state.store, rows.services_on)
         gone = gone_services(state.changes, {row.key for row in services}, caller, now_ms())
         # A page of changes never splits a log entry, so a limit of exactly five could return fewer than five.
         latest = console_pb2.ListChangesRequest(limit=4 * LATEST_CHANGES, before_index=state.applied_index + 1)
@@ -169,7 +169,8 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
             node_checks = [check_to_proto(check, assignments.of(stored_node, check)) for check in store.checks_of(node, "")]
             # Whether the node belongs to an application ("program") that registered over a stream, and lasts as long as its session.
             of_program = is_owned_by_session(store, stored_node)
-        async for row in instances(store, caller, service=service, node=node, service_id=service_id):
+        health_rows = self._row_cache.of(caller, time.monotonic())
+        async for row in instances(store, caller, health_rows, service=service, node=node, service_id=service_id):
             tags.update(row.tags)
             selection.add(row)
         rows, selected = await _messages(selection.result(), partial(instance_to_proto, assignments=assignments))
@@ -203,6 +204,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         async for _ in in_slices(history.scan(), await start_request()):
             pass
         response = history.response()
+        response.leaderless.extend(history.leaderless(self._leadership.lost_at_ns, has_leader=meta.known_leader))
         response.meta.CopyFrom(meta)
         return response
 
@@ -211,9 +213,12 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         if not request.node:
             raise BadRequest("a node is required", field="node")
         meta, caller = await self._read(request.header, request.read, HEALTH)
-        services = await self._row_cache.of(caller, time.monotonic()).services()
-        found = [row async for row in instances(self._state.store, caller, service="", node=fold(request.node))]
-        return console_pb2.GetNodeImpactResponse(meta=meta, services=map(impact_to_proto, impact_of(found, services)))
+        rows, node = self._row_cache.of(caller, time.monotonic()), fold(request.node)
+        services = await rows.services()
+        is_failed = any(row.failed for row in await rows.nodes() if row.key == node)
+        scan = instances(self._state.store, caller, rows, service=fold(request.service), node=node, service_id=fold(request.id))
+        impacts = impact_of([row async for row in scan], services)
+        return console_pb2.GetNodeImpactResponse(meta=meta, services=map(impact_to_proto, impacts), failed=is_failed)
 
     @in_any_datacenter(ConsoleServiceStub)
     async def CountUnrunChecks(self, request: console_pb2.CountUnrunChecksRequest, context: Any) -> console_pb2.CountUnrunChecksResponse:

@@ -45,7 +45,7 @@ from rostra.catalog.core.restore import MAX_ANCESTORS, Staging
 from rostra.catalog.core.results import CommandOutcome, Results
 from rostra.catalog.core.session_commands import create_session, invalidate_lost_sessions, invalidate_session
 from rostra.catalog.core.transactions import rolled_back, run
-from rostra.catalog.store.changes import Changes, Restore
+from rostra.catalog.store.changes import Changes, Restore, TermChange
 from rostra.catalog.store.key_store import NO_KEYS, KeyChanges
 from rostra.catalog.store.moment import Moment
 from rostra.catalog.store.store import Store, fold
@@ -148,6 +148,8 @@ class CatalogState:
 
     def set_date(self, date_ns: int) -> None:
         """Sets the wall-clock date from the one that the last entry carries."""
+        if self.term_before not in (0, self.applied_term):
+            self.changes.term_changes.append(TermChange(self.term_before, self.latest_date_ns(self.applied_index - 1), date_ns))
         self.date_lead_ns = date_ns - self.time_ns
         self.changes.clamp_times(date_ns)
 

@@ -9,11 +9,13 @@ import asyncio
 import contextlib
 import math
 import random
+import time
 from collections.abc import Callable
 from typing import Final
 
 from rostra.catalog.driver.configurations import Configurations
 from rostra.catalog.driver.state_age import REPORT_S, StateAge
+from rostra.catalog.store.changes import MAX_TERM_CHANGES
 from rostra.common.loop.back_off import BackOff
 from rostra.common.model.consistency import Contact
 from rostra.common.role_clients.consensus import ConsensusClient, Leadership
@@ -33,6 +35,8 @@ class LeadershipWatch:
         self, consensus: ConsensusClient, applied: Callable[[], AppliedIndex], clock: Callable[[], float], rng: random.Random
     ) -> None:
         self.current = NO_LEADER
+        self.lost_at_ns: dict[int, int] = {}
+        """For each recent term, the date at which this server last lost its leader. Only for display."""
         self.configurations = Configurations(consensus)
         self._consensus = consensus
         self._clock = clock
@@ -122,7 +126,7 @@ class LeadershipWatch:
         elif self._leaderless_since is None:
             self._leaderless_since = self._clock()
         if _leader_of(old) != _leader_of(leadership):
-            self._notify_listeners()
+            self._on_change(old)
 
     def _on_disconnect(self) -> None:
         """Forgets the leader after the stream to consensus broke. ``last_contact_ms`` continues to grow."""
@@ -132,9 +136,13 @@ class LeadershipWatch:
         if self._leaderless_since is None:
             self._leaderless_since = self._clock()
         if _leader_of(old) != _leader_of(lost):
-            self._notify_listeners()
+            self._on_change(old)
 
-    def _notify_listeners(self) -> None:
+    def _on_change(self, old: Leadership) -> None:
+        if old.leader:
+            self.lost_at_ns[old.term] = time.time_ns()
+            if len(self.lost_at_ns) > MAX_TERM_CHANGES:
+                del self.lost_at_ns[min(self.lost_at_ns)]
         for listener in tuple(self._listeners):
             listener()
 

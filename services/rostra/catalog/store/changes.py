@@ -27,6 +27,7 @@ MAX_MOVE_FIELDS: Final = 200_000 * FIELDS_PER_MOVE
 fields."""
 MAX_KEYS: Final = 10_000
 """The maximum number of retained changes of keys."""
+MAX_TERM_CHANGES: Final = 1000
 MAX_KEY_BYTES: Final = 1024
 """Changes of longer keys are not retained, because a key can be a megabyte long."""
 
@@ -55,6 +56,14 @@ class Restore(Struct, frozen=True):
     author: Author
 
 
+class TermChange(Struct, frozen=True, gc=False):
+    """The end of ``term``, with the dates of its last log entry and of the next leader's first entry."""
+
+    term: int
+    last_ns: int
+    next_ns: int
+
+
 class Changes:
     """The latest changes, the oldest first.
 
@@ -67,6 +76,7 @@ class Changes:
         """The restore with which the list starts, if any."""
         self.effects: deque[Effect] = deque()
         self.keys: deque[KeyEffect] = deque()
+        self.term_changes: deque[TermChange] = deque(maxlen=MAX_TERM_CHANGES)
         self.before_ns = self.keys_before_ns = before_ns
         self._move_fields = 0
         """The total length of ``flat_moves`` in ``effects``."""

@@ -84,7 +84,7 @@ FIELDS: Final[Mapping[str, Fields]] = {
     "ListInstancesRequest": _keep("header read window service node id"),
     "ListChangesRequest": _keep("header read since_ms until_ms kind query service node before_index limit"),
     "GetServiceHistoryRequest": _keep("header read service last_ms id node"),
-    "GetNodeImpactRequest": _keep("header read node"),
+    "GetNodeImpactRequest": _keep("header read node service id"),
     "FindRequest": _keep("header read query limit separate_maintenance"),
 }
 """The field rules, by the name of the message type in ``rostra.v1``."""

@@ -51,9 +51,11 @@ class ConsoleClient(ServerClient):
         """Returns how many instances of a service were in each state over time."""
         return await self._read("GetServiceHistory", request, options, console_pb2.GetServiceHistoryResponse)
 
-    async def get_node_impact(self, node: str, options: ReadOptions = DEFAULT) -> console_pb2.GetNodeImpactResponse:
-        """Returns how many usable instances each affected service would have left without the node."""
-        request = console_pb2.GetNodeImpactRequest(node=node)
+    async def get_node_impact(
+        self, node: str, options: ReadOptions = DEFAULT, *, service: str = "", service_id: str = ""
+    ) -> console_pb2.GetNodeImpactResponse:
+        """Returns how many usable instances each affected service would have left without the node, or without some of its instances."""
+        request = console_pb2.GetNodeImpactRequest(node=node, service=service, id=service_id)
         return await self._read("GetNodeImpact", request, options, console_pb2.GetNodeImpactResponse)
 
     async def count_unrun_checks(self, options: ReadOptions = DEFAULT) -> console_pb2.CountUnrunChecksResponse:

@@ -61,7 +61,7 @@ PAIRS: Final = [
         {"service": "web"},
         {"service": "web", "node": "n1", "id": "web"},
     ),
-    _pair("GetNodeImpact", "impact", lambda r: {"node": r.node}, {"node": "n1"}),
+    _pair("GetNodeImpact", "impact", _instance, {"node": "n1"}, {"node": "n1", "service": "web", "id": "web"}),
     _pair("ListLocks", "locks", lambda r: {"q": r.query, "after": r.after, "limit": r.limit}, {}),
     _pair("Find", "find", lambda r: {"q": r.query, "limit": r.limit} | _maintenance(r), {"query": "web"}, {"query": "a/"}, {"query": "q"}),
 ]

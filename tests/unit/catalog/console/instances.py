@@ -4,6 +4,7 @@ import asyncio
 
 from rostra.catalog.console.row_cache import HealthRows
 from rostra.catalog.console.rows import NodeRow, ServiceRow
+from rostra.catalog.console.transitions import Transitions
 from rostra.common.access.caller import unrestricted
 from rostra.common.model.catalog import HealthStatus
 
@@ -17,7 +18,7 @@ class Fleet(Book):
 
     def __init__(self) -> None:
         super().__init__()
-        self.rows = HealthRows(lambda: self.state, dict, unrestricted())
+        self.rows = HealthRows(lambda: self.state, dict, unrestricted(), Transitions())
 
     def instance(self, node: str, status: HealthStatus = PASSING, name: str = "web", at: float = 0, output: str = "") -> None:
         self.later_s = at or self.later_s

@@ -19,7 +19,7 @@ def overview(fleet: Fleet) -> Overview:
         problems.add_service(service)
     for node in asyncio.run(fleet.rows.nodes()):
         problems.add_node(node)
-    return problems.overview(lambda name: [service.name.lower() for service in fleet.state.store.services_on(name.lower())])
+    return problems.overview(fleet.state.store, fleet.rows.services_on)
 
 
 def names(found: Overview) -> list[str]:

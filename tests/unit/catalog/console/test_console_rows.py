@@ -10,7 +10,9 @@ from msgspec.structs import replace
 
 from rostra.catalog.console.messages import target_of
 from rostra.catalog.console.row_cache import IDLE_TIMEOUT_S, MAX_VISIBLE_SETS, HealthRows, RowCache
+from rostra.catalog.console.transitions import Transitions
 from rostra.catalog.core.state import CatalogState
+from rostra.catalog.store.changes import Changes
 from rostra.catalog.store.health_summary import State, reason_of
 from rostra.common.access.caller import Caller, unrestricted
 from rostra.common.access.levels import Level, Resource
@@ -84,6 +86,27 @@ def test_since_when_nothing_is_usable_when_fewer_are_and_when_all_are() -> None:
     assert fleet.service_row().since_ms == 32_000
 
 
+def test_registrations_and_removals_change_since_when() -> None:
+    fleet = Fleet()
+    fleet.node_check("a", PASSING, at=1)
+    fleet.later_s = 5
+    fleet.register("a", service=service("web"))
+    assert (fleet.service_row().since_ms, fleet.node_row("a").since_ms) == (5000, 1000)
+    fleet.instance("b", CRITICAL, at=6)
+    fleet.later_s = 7
+    fleet.deregister("b")
+    assert fleet.service_row().since_ms == 7000, "since the failing instance was removed"
+
+
+def test_the_age_of_a_node_is_not_taken_for_that_of_an_instance_whose_registration_is_forgotten() -> None:
+    fleet = Fleet()
+    fleet.node_check("a", PASSING, at=1)
+    fleet.register("a", service=service("web"))
+    fleet.instance("a", name="checked", at=3)
+    fleet.state.changes = Changes(fleet.state.date_ns)
+    assert (fleet.service_row().since_ms, fleet.service_row("checked").since_ms) == (0, 3000)
+
+
 def test_the_commonest_reason_is_the_first_line_of_an_output() -> None:
     fleet = Fleet()
     for node, output in (("a", "\ntimeout\nafter 10 s"), ("b", "timeout"), ("c", "refused"), ("d", "")):
@@ -136,7 +159,7 @@ def test_kept_rows_are_always_those_that_a_new_calculation_gives(steps: list[tup
         elif do == "remove":
             fleet.deregister(node, name)
         else:
-            new = HealthRows(lambda: fleet.state, dict, unrestricted())
+            new = HealthRows(lambda: fleet.state, dict, unrestricted(), Transitions())
             for kept, fresh in ((fleet.rows.services, new.services), (fleet.rows.nodes, new.nodes)):
                 assert sorted(asyncio.run(kept()), key=lambda row: row.key) == sorted(asyncio.run(fresh()), key=lambda row: row.key)
 
@@ -147,6 +170,7 @@ async def test_a_change_during_the_calculation_is_in_the_next_list(monkeypatch: 
     fleet = Fleet()
     for number in range(100):
         fleet.instance("a", name=f"s{number}")
+    await fleet.rows.transitions()
 
     async def fail() -> None:
         for _ in range(3):  # the calculation has begun, and pauses after every 16 services
@@ -164,6 +188,7 @@ async def test_a_list_goes_on_where_a_cancelled_one_stopped(monkeypatch: pytest.
     fleet = Fleet()
     for number in range(100):
         fleet.instance("a", name=f"s{number}")
+    await fleet.rows.transitions()
     cancelled = asyncio.create_task(fleet.rows.services())
     for _ in range(5):
         await asyncio.sleep(0)
@@ -177,7 +202,7 @@ async def test_a_list_goes_on_where_a_cancelled_one_stopped(monkeypatch: pytest.
 
 async def test_another_state_replaces_all_rows() -> None:
     states = [CatalogState()]
-    rows = HealthRows(lambda: states[0], dict, unrestricted())
+    rows = HealthRows(lambda: states[0], dict, unrestricted(), Transitions())
     Book(states[0]).register("a", service=service("web"))
     assert len(await rows.services()) == 1
     states[0] = CatalogState()

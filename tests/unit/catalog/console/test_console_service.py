@@ -162,6 +162,8 @@ async def test_what_would_be_left_without_a_node(world: World) -> None:
     response = await world.console.get_node_impact("N1")
     assert [(each.service, each.usable, each.left) for each in response.services] == [("only", 1, 0), ("half", 1, 1), ("web", 2, 1)]
     assert not (await world.console.get_node_impact("absent")).services
+    response = await world.console.get_node_impact("n1", service="web", service_id="WEB-1")
+    assert [(each.service, each.usable, each.left) for each in response.services] == [("web", 2, 1)]
 
 
 async def test_the_best_hit_is_first(world: World) -> None:

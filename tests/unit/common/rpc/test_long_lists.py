@@ -48,7 +48,7 @@ OTHER_WAYS = {
     "ConsoleService.CountUnrunChecks": "a short entry for each of at most 4,096 replicas",
     "ConsoleService.Find": "at most 100 hits",
     "ConsoleService.GetServiceHistory": "the steps of one chart",
-    "ConsoleService.GetNodeImpact": "a name and two numbers for each service of one node",
+    "ConsoleService.GetNodeImpact": "a name and three numbers for each service of one node",
     "ConsoleService.ListServiceHealth": CONSOLE,
     "ConsoleService.ListNodeHealth": CONSOLE,
     "ConsoleService.ListInstances": CONSOLE,
