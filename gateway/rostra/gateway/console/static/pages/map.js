@@ -114,8 +114,9 @@ function plane(page, nodeGroups, from) {
         { x, y: y - 28 },
         group.name.length > MAX_LABEL_CHARACTERS ? `${group.name.slice(0, MAX_LABEL_CHARACTERS - 1)}…` : group.name,
       ),
+      " ", // not drawn, but separates the words for speech input, which matches them with the label
       h("text", { class: "quiet", x, y: y + 36 }, counts),
-      maintenance && h("text", { class: "quiet", x, y: y + 50 }, maintenance),
+      maintenance && [" ", h("text", { class: "quiet", x, y: y + 50 }, maintenance)],
     );
   });
   const top = Math.min(...nodeGroups.map(({ y }) => y)) - GROUP_BOX.y / 2;
