@@ -180,6 +180,7 @@ def test_a_merge_does_not_restore_a_policy_that_was_revoked_meanwhile(visitor: V
     visitor.click("Show current version")
     expect(visitor.page.get_by_role("textbox", name="Policies", exact=True)).to_have_value("shop")
     expect(visitor.page.get_by_label("Description")).to_have_value("mine")
+    expect(visitor.page.get_by_role("main")).to_contain_text("1 merge conflict")
 
 
 def test_a_policy_that_was_opened_by_name_is_shown_after_a_rename(visitor: Visitor, guarded: Deployment) -> None:

@@ -35,7 +35,9 @@ def test_a_merge_never_joins_two_lines(visitor: Visitor) -> None:
         (["a\n", "a\nb", "a\nc"], "a\nb", 1),
         (["a", "a\nb", "a\nc"], "a\nc\nb", 0),
         (["a\n", "a\nb\n", "a\nc\n"], "a\nc\nb\n", 0),
-        (["", "4", "5"], "5\n4", 0),
+        (["", "4", "5"], "4", 1),
+        (["", "4\n", "5\n"], "4\n", 1),
+        (["", "4", "4"], "4", 0),
     ):
         assert visitor.page.evaluate("texts => $modules.$difference.merge(...texts)", texts) == {"text": merged, "clashes": clashes}
 

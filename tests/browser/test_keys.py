@@ -279,3 +279,62 @@ def test_a_write_that_was_sent_offers_no_cancellation(visitor: Visitor, stored: 
     visitor.click("Delete …")
     visitor.click("Delete key")
     expect(dialog(visitor).get_by_role("button")).to_have_text(["Delete key", "Close", "Copy command"])
+
+
+@pytest.mark.parametrize("is_new", [True, False])
+def test_two_values_for_an_empty_key_are_a_conflict(visitor: Visitor, stored: Stored, is_new: bool) -> None:
+    visitor.allow(NOT_THERE)
+    key = f"config/flag-{is_new}"
+    if not is_new:
+        stored.write(key, "")
+    visitor.open(f"dc1/kv/{key}")
+    visitor.click("Create key" if is_new else "Edit")
+    value(visitor).fill("true")
+    stored.write(key, "false")
+    visitor.click("Merge my changes")
+    expect(value(visitor)).to_have_value("true")
+    expect(visitor.page.get_by_text("both edits changed the same lines")).to_be_visible()
+
+
+def test_cancel_keeps_the_focus_in_the_page(visitor: Visitor, stored: Stored) -> None:
+    stored.write("config/focus", "1")
+    visitor.open("dc1/kv/config/focus")
+    visitor.click("Edit")
+    visitor.press("Cancel")
+    expect(value(visitor)).to_have_count(0)
+    expect(visitor.page.locator("main :focus")).to_have_count(1)
+
+
+def test_enter_in_a_field_confirms_a_dialog_that_is_ready(visitor: Visitor, stored: Stored) -> None:
+    visitor.allow(NOT_THERE)
+    stored.write("typed/a", "1")
+    visitor.open("dc1/kv/typed/")
+    visitor.click("Delete prefix …")
+    field = dialog(visitor).get_by_role("textbox")
+    field.fill("typed")
+    field.press("Enter")
+    expect(dialog(visitor).get_by_role("button", name="Delete 1 key")).to_have_attribute("aria-busy", "false")
+    assert stored.value("typed/a") == b"1"
+    field.fill("typed/")
+    field.press("Enter")
+    expect(dialog(visitor)).to_have_count(0)
+    assert stored.value("typed/a") is None
+
+
+def test_the_enter_that_opens_a_dialog_does_not_also_confirm_it(visitor: Visitor) -> None:
+    visitor.open("dc1/nodes/here")
+    expect(visitor.page.get_by_role("button", name="Enable maintenance …")).to_be_enabled()
+    visitor.press("Enable maintenance …")
+    expect(dialog(visitor).get_by_role("textbox")).to_be_focused()
+    visitor.page.keyboard.press("Enter")
+    expect(dialog(visitor).locator("button.primary")).to_have_attribute("aria-busy", "false")
+
+
+@pytest.mark.parametrize("name", [".", ".."])
+def test_a_name_that_no_url_can_carry_is_explained(visitor: Visitor, name: str) -> None:
+    visitor.allow(NOT_THERE)
+    visitor.open("dc1/kv/?create=1")
+    visitor.page.get_by_label("Key name").fill(name)
+    visitor.click("Enter a value")
+    expect(visitor.page.get_by_role("main")).to_contain_text(f"Browsers cannot send the name “{name}”")
+    expect(value(visitor)).to_have_count(0)

@@ -5,6 +5,9 @@ import signal
 import pytest
 from playwright.sync_api import expect
 
+from tests.support.pressure import stretched
+from tests.support.waiting import eventually
+
 from .conftest import console_agent, visiting
 from .visitor import Visitor
 
@@ -28,10 +31,10 @@ def test_a_page_survives_a_restart_of_its_agent(tabs, own):
         visitor.allow("Failed to load resource|ERR_")
         visitor.open("dc1/services")
         names = visitor.page.get_by_role("table").get_by_role("link")
-        expect(names).to_have_text(["consul", "web"])
+        expect(names).to_have_text(["web", "consul"])
         own.kill()
         expect(visitor.page.get_by_text("Disconnected since")).to_be_visible()
-        expect(names).to_have_text(["consul", "web"])
+        expect(names).to_have_text(["web", "consul"])
         own.start()
         own.api.register("app-2", "10.0.3.2", Service={"Service": "auth", "Port": 80})
         expect(visitor.page.get_by_role("link", name="auth", exact=True)).to_be_visible()
@@ -89,3 +92,35 @@ def test_a_filter_resumes_a_paused_list(visitor: Visitor) -> None:
     visitor.click("Pause")
     visitor.page.get_by_role("searchbox").fill("no such name")
     expect(visitor.page.get_by_text("No matching services.")).to_be_visible()
+
+
+def test_a_menu_item_says_that_the_agent_is_down_and_opens_when_it_is_back(tabs, own):
+    with visiting(tabs, own.http_address) as visitor:
+        visitor.allow("Failed to load resource|ERR_")
+        visitor.page.route("**/pages/keys.js*", lambda route: route.continue_())  # disables the cache, which other tests have filled
+        visitor.open("dc1/services")
+        own.kill()
+        visitor.click("Keys")
+        expect(visitor.page.get_by_role("main")).to_contain_text("The agent has not sent this page yet.")
+        own.start()
+        expect(visitor.page.get_by_role("heading", level=1)).to_have_text("Keys", timeout=stretched(15) * 1000)
+
+
+def test_the_header_follows_a_change_that_the_page_shows(visitor, agent):
+    """The browser's clock advances by less than the header's polling interval."""
+    page, header, name = visitor.page, visitor.page.locator("header"), "lost"
+    page.clock.install(time=0)
+    page.clock.pause_at(1)
+    page.goto(f"{visitor.console}dc1/nodes")
+
+    def draws(scope, text):
+        return scope.evaluate("(element, text) => ($modules.$app.draw(), element.textContent.includes(text))", text)
+
+    eventually(lambda: draws(header, "no fault tolerance"), 10, "the header has loaded")
+    page.route("**/v1/console/cluster?*", lambda route: route.fulfill(json=route.fetch().json() | {"state": "warning", "can_lose": 1}))
+    agent.api.register(name, "10.0.3.98", Check={"CheckID": "disk", "Name": "disk", "Status": "critical"})
+    eventually(lambda: draws(page.get_by_role("main"), name), 10, "the page has changed")
+    with page.expect_response("**/v1/console/cluster?*"):
+        page.clock.run_for(2000)
+    eventually(lambda: draws(header, "a server is unhealthy"), 10, "the header has changed")
+    agent.api.deregister(name)

@@ -1,39 +1,22 @@
 """The picture on Cluster, at a client of ``rostra up -servers 3 -clients 2``."""
 
 import re
-import signal
 import socket
-import tempfile
 
 import pytest
 from playwright.sync_api import expect
 
 from rostra.cli.main import main
-from tests.support.ports import Ports
 from tests.support.pressure import stretched
 
-from ..process.harness.program import prepared_rostra
-from ..process.harness.running import Running
+from .cluster import SOON_S, three_servers
 from .conftest import UP_HOST, visiting
-
-SOON_S = 60.0
-QUICK = '-hcl=gossip_lan { probe_interval = "300ms", probe_timeout = "100ms" }'
 
 
 @pytest.fixture
 def ports(tmp_path):
-    ports = Ports.free()
-    data = tempfile.TemporaryDirectory()  # the path of tmp_path is too long for the sockets
-    flags = ["-servers=3", "-clients=2", f"-data-dir={data.name}", QUICK, *ports.flags()]
-    starter = Running(prepared_rostra(), tmp_path, ["up", *flags])
-    try:
-        starter.wait_for_line("the cluster is ready", SOON_S)
+    with three_servers(tmp_path) as ports:
         yield ports
-        starter.send(signal.SIGINT)
-        starter.wait(SOON_S)
-    finally:
-        starter.kill()
-        data.cleanup()
 
 
 def test_the_picture_follows_the_death_of_the_leader_without_a_reload(tabs, ports):

@@ -253,3 +253,14 @@ def test_dns_is_said_to_answer_only_if_its_service_runs(visitor: Visitor, state:
     main = show(visitor, "all", "services/web")
     expect(main).to_contain_text(text)
     expect(main).not_to_contain_text("Current DNS records")
+
+
+def test_the_header_agrees_with_the_overview(visitor: Visitor) -> None:
+    alter(visitor, "now", cluster={"state": "warning", "can_lose": 1, "servers": 5, "from_leader": True, "text": "s5 has failed."})
+    expect(show(visitor, "all", "now")).to_contain_text("s5 has failed.")
+    expect(visitor.page.locator("header")).to_contain_text("a server is unhealthy")
+
+
+def test_a_server_that_does_not_report_periods_without_a_leader_gets_no_timeline(visitor: Visitor) -> None:
+    alter(visitor, "history", known_leader=False)
+    expect(show(visitor, "all", "services/auth").locator(".strip")).to_have_text("Unknown: there is no cluster leader.")

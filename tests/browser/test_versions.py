@@ -153,3 +153,19 @@ def test_history_that_is_off_or_cannot_be_read_is_not_shown_as_empty(visitor: Vi
         visitor.open(path)
         expect(page.get_by_text("History is unavailable.")).to_be_visible()
         expect(page.locator("main")).not_to_contain_text(re.compile("No (versions|deleted keys) recorded"))
+
+
+@pytest.mark.parametrize("name", ["edit", "create"])
+@pytest.mark.parametrize("is_linked", [True, False])
+def test_a_deleted_key_with_the_name_of_a_consul_action_is_restored(visitor: Visitor, stored: Stored, name: str, is_linked: bool) -> None:
+    key = f"shop/{is_linked}/{name}"
+    stored.write(key, "back")
+    stored.remove(key)
+    visitor.page.add_init_script(f"sessionStorage.setItem('rostra.token', '{MANAGEMENT}')")
+    visitor.open("dc1/kv/shop/?deleted=1" if is_linked else f"dc1/kv/{key}")
+    if is_linked:
+        visitor.click(key)
+    expect(visitor.page.get_by_role("heading", level=1)).to_have_text(f"Keys {key}")
+    visitor.click(visitor.page.get_by_role("button", name="Restore"))
+    visitor.click(visitor.page.get_by_role("dialog").get_by_role("button", name="Create key"))
+    expect(visitor.page.locator("pre.value")).to_have_text("back")

@@ -22,4 +22,5 @@ def enter(visitor: Visitor, secret: str) -> None:
     """Enters a token as a user does."""
     visitor.open("setting")
     visitor.page.get_by_label("Secret ID").fill(secret)
-    visitor.click("Use this token")
+    with visitor.page.expect_event("load"):
+        visitor.click("Use this token")

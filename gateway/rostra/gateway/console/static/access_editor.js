@@ -18,8 +18,8 @@ import { t } from "./words.js";
 
 /**
  * An unsaved edit. `base` is the record before the edit, `texts` has the text of each field, and `problem` is the error of the last attempt
- * to save.
- * @typedef {{base: AccessRecord, texts: Record<string, string>, problem: string}} Draft
+ * to save. `clashes` counts the conflicts of the last merge.
+ * @typedef {{base: AccessRecord, texts: Record<string, string>, problem: string, clashes: number}} Draft
  */
 
 const MAX_ROWS = 25;
@@ -41,6 +41,7 @@ export function recordTitle(page, kind, id) {
 /** Shows the record, or the editor if the record has an unsaved edit. @param {Page} page @param {string} kind @param {string} id */
 export function recordView(page, kind, id) {
   const { response, failure } = load(page, kind, id);
+  page.state.isEditing = false;
   // A missing token has the same response as a request with an unknown token.
   if (!response && failure?.message.includes("ACL not found") && !isRejected(page)) return h("p", { class: "notice" }, t("error.404"));
   if (!response) return h("p", { class: failure && "notice" }, failure ? explain(failure) : t("live.loading"));
@@ -102,7 +103,7 @@ function readOnlyFields(page, kind, record) {
 
 /** @param {string} kind @param {AccessRecord} base */
 function startDraft(kind, base) {
-  const draft = { base, texts: textsOf(kind, base), problem: "" };
+  const draft = { base, texts: textsOf(kind, base), problem: "", clashes: 0 };
   drafts.set(`${kind} ${base[KINDS[kind].id] ?? ""}`, draft);
   return draft;
 }
@@ -119,11 +120,13 @@ export function editor(page, kind, record) {
   const name = `${kind} ${record?.[KINDS[kind].id] ?? ""}`;
   const draft = drafts.get(name) ?? startDraft(kind, {});
   const fields = KINDS[kind].fields.filter((field) => !record || !field.once);
-  const cancel = () => (drafts.delete(name), record ? page.update() : go(to(`acls/${kind}`)));
+  page.state.isEditing = true;
+  const cancel = () => (drafts.delete(name), record ? draw() : go(to(`acls/${kind}`)));
   const submit = (/** @type {Event} */ event) => (event.preventDefault(), save(page, kind, name, draft));
   return h(
     "form",
     { onsubmit: submit },
+    h("div", { role: "status" }, draft.clashes > 0 && h("p", { class: "notice" }, t("keys.clashes", { count: draft.clashes }))),
     h(
       "div",
       { class: "fields" },
@@ -286,10 +289,12 @@ function mergeEntries(base, mine, theirs) {
 async function rebase(page, kind, draft) {
   const current = await get(withQuery(recordPath(kind, draft.base[KINDS[kind].id]), { dc: page.route.dc }));
   const [old, theirs] = [textsOf(kind, draft.base), textsOf(kind, current)];
-  for (const { name, lines, code } of KINDS[kind].fields) {
-    if (lines) draft.texts[name] = mergeEntries(old[name], draft.texts[name], theirs[name]);
-    else if (code) draft.texts[name] = merge(old[name], draft.texts[name], theirs[name]).text;
-    else if (draft.texts[name] === old[name]) draft.texts[name] = theirs[name];
+  draft.clashes = 0;
+  for (const { name, lines } of KINDS[kind].fields) {
+    const texts = /** @type {const} */ ([old[name], draft.texts[name], theirs[name]]);
+    const { text, clashes } = lines ? { text: mergeEntries(...texts), clashes: 0 } : merge(...texts);
+    draft.texts[name] = text;
+    draft.clashes += clashes;
   }
   draft.base = current;
   page.update();

@@ -1,7 +1,8 @@
 // The console's application shell. It opens the page for the current URL, loads the page's data, and redraws when the data changes.
 
 import { h, render } from "./dom.js";
-import { announcement, hiddenNotice, hides } from "./parts.js";
+import { asUnknown } from "./health.js";
+import { announcement, hiddenNotice, hides, loadCluster } from "./parts.js";
 import { isLink } from "./permissions.js";
 import { chooseDatacenter, routeOf } from "./routes.js";
 import { agent, assets, Failure, get, sleep, token, withQuery } from "./server.js";
@@ -28,8 +29,22 @@ import { hasWords, language, t } from "./words.js";
 
 const REDRAW_MS = 250;
 const TICK_MS = 10_000;
-const MAX_ATTEMPTS = 8;
 const RETRY_S = 5;
+/** A repeated request that takes longer has failed. Otherwise a hanging agent would leave its last response on the page. */
+const POLL_TIMEOUT_S = 20;
+/** How many times faster than usual an eager request is polled while the page's list keeps changing. */
+const EAGER_FACTOR = 3;
+/** How long the previous page stays visible while the module of the next one is loading. */
+const MODULE_WAIT_MS = 500;
+
+/**
+ * An additional API request of a page, with its last result. `isOutdated` says that the page's list has changed since the request was sent.
+ * `timer` is 0 while the request is in flight.
+ * @typedef {{
+ *   response: any, failure: Failure | null, every_s: number, eager: boolean, by: typeof get,
+ *   timer: number, finished_ms: number, isOutdated: boolean,
+ * }} Loaded
+ */
 
 /** One visit to a page: the data that it has loaded, and the state that its view keeps between redraws. */
 export class Page {
@@ -38,7 +53,7 @@ export class Page {
     this.module = module;
     this.route = route;
     /** The latest response for the module's `source`, or null. @type {any} */
-    this.data = null;
+    this.response = null;
     /** The error that interrupted the subscription, or null. @type {Failure | null} */
     this.failure = null;
     /** The name of the list that the page subscribes to. */
@@ -51,7 +66,7 @@ export class Page {
     this.state = {};
     /** The latest response that arrived while updates were paused, or null. @type {any} */
     this.deferred = null;
-    /** @type {Map<string, {response: any, failure: Failure | null, timer: number}>} */
+    /** @type {Map<string, Loaded>} */
     this.loaded = new Map();
     this.stopped = new AbortController();
     this.stop_following = () => {};
@@ -73,9 +88,14 @@ export class Page {
   /** @param {any} response */
   receive(response) {
     if (response.now_ms) setClock(response.now_ms);
-    const isFirst = !this.data;
-    if (this.paused && this.data) this.deferred = response;
-    else this.data = response;
+    const isFirst = !this.response;
+    if (this.paused && this.response) this.deferred = response;
+    else this.response = response;
+    for (const [path, entry] of this.loaded) {
+      if (!entry.eager) continue;
+      entry.isOutdated = true;
+      if (entry.timer) this.schedule(path, entry);
+    }
     isFirst ? this.updateNextFrame() : this.update();
   }
 
@@ -83,7 +103,15 @@ export class Page {
   fail(failure) {
     if (failure && !this.failure) this.lost_ms = Date.now();
     this.failure = failure;
+    if (failure?.status === 403) this.response = this.deferred = null;
     this.update();
+  }
+
+  /** The `response` as the view must show it: if the page is unsure, no row is passing. @type {any} */
+  get data() {
+    const { response } = this;
+    if (!response?.rows || !this.isUnsure) return response;
+    return { ...response, rows: response.rows.map(asUnknown), node_checks: response.node_checks?.map(asUnknown) };
   }
 
   /** Schedules a redraw. */
@@ -98,34 +126,47 @@ export class Page {
 
   /**
    * Returns the cached result of an additional API request. The first call starts the request, and `response` is undefined until it
-   * arrives. `every_s` is the polling interval, if any. `by` replaces the default loader, which GETs JSON.
+   * arrives. `every_s` is the polling interval, if any. An `eager` request is repeated sooner after a change of the page's list, so that the
+   * two agree. `by` replaces the default loader, which GETs JSON.
    * @param {string} path
-   * @param {{every_s?: number, by?: typeof get}} [options]
+   * @param {{every_s?: number, eager?: boolean, by?: typeof get}} [options]
    * @returns {{response: any, failure: Failure | null}}
    */
-  load(path, { every_s = 0, by = get } = {}) {
+  load(path, { every_s = 0, eager = false, by = get } = {}) {
     let entry = this.loaded.get(path);
     if (entry) return entry;
-    entry = { response: undefined, failure: null, timer: 0 };
+    entry = { response: undefined, failure: null, every_s, eager, by, timer: 0, finished_ms: 0, isOutdated: false };
     this.loaded.set(path, entry);
-    this.fetch(path, entry, every_s, by);
+    this.fetch(path, entry);
     return entry;
   }
 
-  /** @param {string} path @param {{response: any, failure: Failure | null, timer: number}} entry @param {number} every_s @param {typeof get} by */
-  async fetch(path, entry, every_s, by) {
+  /** @param {string} path @param {Loaded} entry */
+  async fetch(path, entry) {
     const { signal } = this.stopped;
+    Object.assign(entry, { timer: 0, isOutdated: false });
     try {
-      if (!document.hidden || entry.response === undefined) entry.response = await by(path, signal);
-      entry.failure = null;
-      if (entry.response?.now_ms) setClock(entry.response.now_ms);
+      if (!document.hidden || entry.response === undefined) {
+        const limit = entry.response !== undefined ? AbortSignal.any([signal, AbortSignal.timeout(POLL_TIMEOUT_S * 1000)]) : signal;
+        entry.response = await entry.by(path, limit);
+        entry.failure = null;
+        if (entry.response?.now_ms) setClock(entry.response.now_ms);
+      }
     } catch (error) {
-      if (signal.aborted) return;
       entry.failure = error instanceof Failure ? error : new Failure(0, String(error));
+      if (entry.failure.status === 403) entry.response = undefined;
     }
-    const pause_s = entry.failure && isContentPath(path) ? RETRY_S : every_s;
-    if (pause_s && this.loaded.get(path) === entry) entry.timer = setTimeout(() => this.fetch(path, entry, every_s, by), pause_s * 1000);
+    if (signal.aborted) return;
+    entry.finished_ms = performance.now();
+    if (this.loaded.get(path) === entry) this.schedule(path, entry);
     this.update();
+  }
+
+  /** Schedules the next request, if any. @param {string} path @param {Loaded} entry */
+  schedule(path, entry) {
+    const pause_s = entry.failure && isContentPath(path) ? RETRY_S : entry.every_s / (entry.isOutdated ? EAGER_FACTOR : 1);
+    clearTimeout(entry.timer);
+    if (pause_s) entry.timer = setTimeout(() => this.fetch(path, entry), entry.finished_ms + pause_s * 1000 - performance.now());
   }
 
   /** The error of an additional list that the view needs and that is now missing or stale, or null. */
@@ -133,10 +174,17 @@ export class Page {
     return [...this.loaded].find(([path, { failure }]) => failure && isContentPath(path))?.[1].failure ?? null;
   }
 
+  /** Whether the page's list comes from a cluster without a leader. The header may learn that before the list does. */
+  get isLeaderless() {
+    if (this.response?.known_leader === undefined) return false;
+    const cluster = loadCluster(this).response;
+    return !this.response.known_leader || (cluster?.state === "critical" && !cluster.from_leader);
+  }
+
   /** Whether passing states must be shown as unknown, because the data is stale or ACLs hide part of it. */
   get isUnsure() {
     const { sums } = this.module;
-    return !!(this.failure || this.partialFailure) || this.data?.known_leader === false || (!!sums && hides(this.data, ...sums));
+    return !!(this.failure || this.partialFailure) || this.isLeaderless || (!!sums && hides(this.response, ...sums));
   }
 
   /**
@@ -169,7 +217,7 @@ export class Page {
   /** Pauses or resumes updates. */
   pause() {
     this.paused = !this.paused;
-    if (!this.paused && this.deferred) this.data = this.deferred;
+    if (!this.paused && this.deferred) this.response = this.deferred;
     this.deferred = null;
     this.update();
   }
@@ -196,6 +244,10 @@ let gate;
 let drawn_ms = 0;
 let next_frame = 0;
 let redraw_timer = 0;
+/** Counts the navigations, so that a slow one cannot replace a later one. */
+let visit = 0;
+/** Whether the token has changed, and the document only waits to be replaced. */
+let isClosed = false;
 
 /** Schedules a redraw, at most four times a second. */
 function redraw() {
@@ -212,9 +264,16 @@ export function draw() {
   next_frame = redraw_timer = 0;
   drawn_ms = performance.now();
   const app = /** @type {Element} */ (document.getElementById("app"));
+  if (isClosed) return render(app, h("main", null, h("a", { href: location.href }, t("live.reload"))));
   const page = currentPage;
+  const focused = /** @type {HTMLElement} */ (document.activeElement);
+  const hadFocus = app.contains(focused);
   const main = { id: "main", key: page?.route.url.pathname ?? "none", class: page?.isUnsure ? "unsure" : null };
   render(app, head(page), h("main", main, page ? gate(page) || content(page) : t("error.page")));
+  // An element that is moved or removed loses the focus, and the keyboard would start again at the top of the document.
+  if (hadFocus && document.activeElement === document.body) {
+    (focused.isConnected ? focused : document.querySelector("h1"))?.focus({ preventScroll: true });
+  }
 }
 
 /** @param {Page} page @returns {Child} */
@@ -230,10 +289,10 @@ function content(page) {
 }
 
 /** Returns a notice that explains why the page may be stale or lacks its action buttons, or false if neither applies. @param {Page} page */
-function staleNotice({ failure, lost_ms, partialFailure, data, state }) {
+function staleNotice({ failure, lost_ms, partialFailure, isLeaderless, state }) {
   const notice = (/** @type {string[]} */ ...words) => h("p", { class: "notice" }, words.join(" "));
   if (failure) return notice(t("live.lost", { time: exactly(lost_ms, false) }), explain(failure));
-  if (data?.known_leader === false) return notice(t("live.no_leader"));
+  if (isLeaderless) return notice(t("live.no_leader"));
   if (partialFailure) return notice(t("live.part"), explain(partialFailure));
   return !!state.permissions_failure && notice(t("live.no_rights"), explain(state.permissions_failure));
 }
@@ -251,11 +310,45 @@ export function go(address, { replace = false } = {}) {
   return open();
 }
 
-/** Opens the page for the current URL. The previous page stays visible until the new page's module has loaded. */
+/** Removes the page from the screen permanently, together with the unsaved edits. */
+export function closeConsole() {
+  isClosed = true;
+  visit += 1;
+  currentPage?.close();
+  currentPage = null;
+  document.querySelector("dialog")?.close();
+  draw();
+}
+
+/** Whether the user can still return to an unsaved edit. */
+export const isOpen = () => !isClosed;
+
+/**
+ * Opens a page in a new document. Call it after each change of the token, so that nothing that one token has read outlives it.
+ * @param {string} address
+ */
+export function restart(address) {
+  closeConsole();
+  history.replaceState(null, "", address);
+  location.reload();
+}
+
+/** Opens the page for the current URL. */
 async function open() {
+  if (isClosed) return location.reload();
   const route = routeOf(new URL(location.href));
-  const module = route && await load(route.page);
-  if (route && (!module || location.href !== route.url.href)) return;
+  const own = visit += 1;
+  const isCurrent = () => own === visit;
+  if (route && !modules[route.page]) {
+    const timer = setTimeout(() => isCurrent() && show(route, WAITING), MODULE_WAIT_MS);
+    await load(route.page, isCurrent);
+    clearTimeout(timer);
+  }
+  if (isCurrent()) show(route, route && modules[route.page]);
+}
+
+/** @param {Route | null} route @param {PageModule | null} module */
+function show(route, module) {
   currentPage?.close();
   currentPage = null;
   if (route && module) {
@@ -266,27 +359,30 @@ async function open() {
   draw();
 }
 
+/** Replaces a page until its module has loaded. @type {PageModule} */
+const WAITING = { title: () => t("live.loading"), view: () => h("p", { class: "notice" }, t("live.no_module")) };
+
 /** The loaded page modules, by name. Each page's script registers itself here. @type {Record<string, PageModule>} */
 const modules = /** @type {any} */ (globalThis).$pages;
 
 /**
- * Returns a page's module, and loads it if necessary. The first page's module is already part of the HTML.
+ * Loads a page's module, and retries as long as it is needed. The first page's module is already part of the HTML.
  *
  * Browsers abort pending requests when the machine's network changes, and may cache a failed import. So each retry uses a different URL.
- * @param {string} page
+ * @param {string} page @param {() => boolean} isNeeded
  */
-async function load(page) {
-  for (let tries = 0; !modules[page] && tries < MAX_ATTEMPTS; tries++) {
-    if (tries) await sleep(2 ** tries / 10);
-    await import(new URL(`pages/${page}.js${tries ? `?try=${tries}` : ""}`, assets).href).catch(() => null);
+async function load(page, isNeeded) {
+  for (let tries = 0; !modules[page] && isNeeded(); tries++) {
+    if (tries) await sleep(Math.min(2 ** tries / 10, RETRY_S));
+    await import(new URL(`pages/${page}.js${tries ? `?try=${Date.now()}` : ""}`, assets).href).catch(() => null);
   }
-  return modules[page];
 }
 
 /** @param {MouseEvent} event */
 async function onclick(event) {
   const link = /** @type {Element} */ (event.target).closest("a");
   if (!link || event.defaultPrevented || event.button || event.metaKey || event.ctrlKey || event.shiftKey || event.altKey) return;
+  if (isClosed) return;
   if (link.target || link.hasAttribute("download") || link.origin !== location.origin || !routeOf(new URL(link.href)) || link.hash) return;
   event.preventDefault();
   await go(link.href);
@@ -308,6 +404,9 @@ export function start(headView, gateView) {
   document.documentElement.dataset.theme = localStorage.getItem("rostra.theme") ?? "system";
   document.addEventListener("click", onclick);
   addEventListener("popstate", open);
+  // The Back button may restore a document from before a login or logout.
+  const firstToken = token.get();
+  addEventListener("pageshow", (event) => event.persisted && (isClosed || token.get() !== firstToken) && restart(location.href));
   setInterval(() => currentPage && !document.hidden && redraw(), TICK_MS);
   open();
 }

@@ -14,7 +14,7 @@ const TAIL_LINES = 3;
 
 /** Shows the checks, the worst state first. @param {Page} page @param {any[]} checks */
 export function checkList(page, checks) {
-  const order = ["maintenance", "critical", "warning", "passing"];
+  const order = ["maintenance", "critical", "warning", "unknown", "passing"];
   const sorted = [...checks].sort((one, other) => order.indexOf(one.state) - order.indexOf(other.state));
   const item = (/** @type {any} */ check) => {
     const isShort = check.state === "passing" && !check.output.trim().includes("\n") && check.output.length < INLINE_CHARACTERS;
@@ -28,7 +28,7 @@ export function checkList(page, checks) {
         { class: "facts" },
         badge(check.state),
         h("b", null, check.name || check.id),
-        start(check.since_ms),
+        check.state !== "unknown" && start(check.since_ms),
         h("span", { class: "quiet" }, about),
       ),
       check.not_run && h("p", null, t("checks.not_run")),

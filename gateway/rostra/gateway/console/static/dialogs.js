@@ -79,14 +79,18 @@ export function field(label, values, name, update) {
 /** Shows an error message in a dialog. @param {string} message */
 export const showError = (message) => show(h("p", { role: "alert" }, message));
 
-/** Shows a dialog whose only button closes it. Does nothing if a dialog is already open. @param {...Child} children */
-export function show(...children) {
-  if (document.querySelector("dialog")) return;
+/**
+ * Shows a dialog whose only button closes it, and resolves when it is closed. Does nothing if a dialog is already open.
+ * @param {...Child} children
+ */
+export async function show(...children) {
+  if (document.querySelector("dialog[open]")) return;
   const dialog = document.createElement("dialog");
   render(dialog, children, h("button", { onclick: () => dialog.close() }, t("write.close")));
-  dialog.addEventListener("close", () => dialog.remove());
   document.body.append(dialog);
   dialog.showModal();
+  await new Promise((resolve) => dialog.addEventListener("close", resolve));
+  dialog.remove();
 }
 
 /**
@@ -142,6 +146,7 @@ export function review(page, plan) {
   dialog.showModal();
   // Never focus a button: Enter may still be held down from opening the dialog, and must not confirm the write.
   /** @type {HTMLElement} */ (dialog.querySelector("input") ?? dialog.querySelector("h2")).focus();
+  confirmByEnter(dialog);
   page.stopped.signal.addEventListener("abort", () => dialog.close());
   return new Promise((resolve) => {
     dialog.addEventListener("close", () => {
@@ -150,6 +155,21 @@ export function review(page, plan) {
       if (state.done) document.querySelector("h1")?.focus();
       resolve(state.done);
     });
+  });
+}
+
+/**
+ * Lets Enter in a field press the confirm button, once the user has done anything else in the dialog. An Enter before that may be a repeat
+ * of the one that opened it.
+ * @param {HTMLDialogElement} dialog
+ */
+function confirmByEnter(dialog) {
+  let isUsed = false;
+  for (const type of ["input", "pointerdown", "focusout"]) dialog.addEventListener(type, () => (isUsed = true));
+  dialog.addEventListener("keydown", (event) => {
+    if (event.key !== "Enter" || event.repeat || event.isComposing || !isUsed || !(event.target instanceof HTMLInputElement)) return;
+    event.preventDefault();
+    /** @type {HTMLElement | null} */ (dialog.querySelector("#confirm"))?.click();
   });
 }
 
@@ -183,6 +203,7 @@ function contents(plan, state, pageStub, on) {
           ? h("button", { key: "look", class: "primary", onclick: on.reload }, t("write.look"))
           : h("button", {
             key: "write",
+            id: "confirm",
             class: plan.danger ? "danger" : "primary",
             disabled: !isReady,
             "aria-busy": String(state.busy),

@@ -82,6 +82,8 @@ function walkBack(steps, x, y) {
  * @param {string} base @param {string} mine @param {string} theirs @returns {{text: string, clashes: number}}
  */
 export function merge(base, mine, theirs) {
+  // Without a common line, two values are rivals, and not two additions.
+  if (!base.trim() && mine !== base && theirs !== base) return { text: mine, clashes: Number(mine !== theirs) };
   // Terminate the last line too, so that an appended line neither changes it nor is joined to it.
   const [old, own, other] = [base, mine, theirs].map((text) => lines(text && `${text}\n`));
   const ours = changes(old, own).map((change) => ({ ...change, lines: own.slice(change.new_from, change.new_to) }));

@@ -1,6 +1,6 @@
 // The login page. It replaces the requested page and keeps its URL, so that a pasted link opens after the login.
 
-import { go } from "./app.js";
+import { restart } from "./app.js";
 import { h } from "./dom.js";
 import { forgetToken, loginButtons, returnUrl } from "./login.js";
 import { isRejected, readable } from "./permissions.js";
@@ -18,7 +18,8 @@ export const needsLogin = (page) => readable(page)?.length === 0 && (!token.get(
 
 /** Returns the login or loading view that replaces the page, or false if the page can be shown. @param {Page} page @returns {Child} */
 export function gate(page) {
-  if (PUBLIC_PAGES.includes(page.route.page)) return false;
+  // If the token expires during an edit, the user must still be able to copy the text.
+  if (PUBLIC_PAGES.includes(page.route.page) || page.state.isEditing) return false;
   if (!token.get() && readable(page) === undefined) return h("p", { class: "quiet" }, t("live.loading"));
   return needsLogin(page) && [h("h1", { tabindex: -1 }, t("login.title")), loginChoices(page, token.get() && t("login.rejected"))];
 }
@@ -35,20 +36,16 @@ export function loginChoices(page, problem) {
     problem ? h("p", { class: "notice lines", role: "alert" }, problem) : h("p", null, t("login.needed")),
     h("div", { class: "providers" }, buttons),
     h("h2", null, t(buttons.length ? "login.or_token" : "login.token")),
-    tokenForm(
-      () => go(returnUrl(page), { replace: true }),
-      token.get() && h("button", { type: "button", onclick: forgetToken }, t("nav.forget")),
-    ),
+    tokenForm(page, token.get() && h("button", { type: "button", onclick: forgetToken }, t("nav.forget"))),
   );
 }
 
-/** Shows the form for entering a token. @param {() => void} onEntered @param {Child} [extraButtons] */
-export function tokenForm(onEntered, extraButtons) {
+/** Shows the form for entering a token. @param {Page} page @param {Child} [extraButtons] */
+export function tokenForm(page, extraButtons) {
   const onsubmit = (/** @type {any} */ event) => {
     event.preventDefault();
     token.set(event.target.elements.secret.value.trim());
-    event.target.reset();
-    onEntered();
+    restart(returnUrl(page));
   };
   const name = t("settings.secret");
   // Browsers refuse to send a request if a header has other characters.

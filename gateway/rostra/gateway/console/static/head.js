@@ -1,6 +1,6 @@
 // The header of every page: menu, search field, cluster state and connection state. Also handles the keyboard shortcuts.
 
-import { explain, go } from "./app.js";
+import { draw, explain, go } from "./app.js";
 import { h } from "./dom.js";
 import { needsLogin } from "./gate.js";
 import { SEPARATE_MAINTENANCE } from "./health.js";
@@ -18,6 +18,7 @@ import { t } from "./words.js";
 const MAX_CLOCK_SKEW_S = 5;
 /** The polling interval for the token, which may expire or be deleted while a page is open. */
 const TOKEN_POLL_INTERVAL_S = 60;
+const SEARCH_POLL_INTERVAL_S = 5;
 
 /** @param {Page | null} page */
 export function head(page) {
@@ -50,9 +51,8 @@ function datacenters(page) {
 
 /** Shows the state of the cluster and of this page's connection. @param {Page} page */
 function status(page) {
-  const { response, failure } = loadCluster(page);
   const connection = page.failure ? badge("critical", t("live.off")) : h("span", null, t(page.paused ? "live.paused" : "live.live"));
-  const cluster = failure || page.failure ? { state: "unknown" } : (page.list === "cluster" && page.data) || response;
+  const cluster = clusterOf(page);
   const ahead = clockDifference_s();
   return h(
     "p",
@@ -70,6 +70,16 @@ function status(page) {
   );
 }
 
+/** Returns the state of the cluster. The page's own list comes first, so that the header never contradicts it. @param {Page} page */
+function clusterOf(page) {
+  const { response, failure } = loadCluster(page);
+  if (failure || page.failure) return { state: "unknown" };
+  const list = page.deferred ?? page.response;
+  if (list?.known_leader === false) return { state: "critical", from_leader: false };
+  const own = page.list === "cluster" ? list : list?.cluster;
+  return own ? { link: response?.link, ...own } : response;
+}
+
 /** Shows the name of the current token. @param {Page} page */
 function tokenInUse(page) {
   const { response, failure } = agent.acl ? page.load(SELF, { every_s: TOKEN_POLL_INTERVAL_S }) : { response: null, failure: null };
@@ -82,6 +92,7 @@ function tokenInUse(page) {
 /** @type {{text: string, response: any, failure: Failure | null, chosen: number, open: boolean}} */
 const searchState = { text: "", response: null, failure: null, chosen: 0, open: false };
 let searchAbort = new AbortController();
+let searchTimer = 0;
 /** Resolves when the search for the field's current text has finished. */
 let searchFinished = Promise.resolve();
 
@@ -94,6 +105,7 @@ function searchBox(page) {
       {
         key: `${hit.kind} ${hit.name} ${hit.id} ${hit.node}`,
         role: "option",
+        tabindex: -1,
         id: `hit-${at}`,
         "aria-selected": String(at === searchState.chosen),
         href: toHit(hit),
@@ -115,7 +127,7 @@ function searchBox(page) {
   const isUnsure = response?.known_leader === false || hides(response, "node");
   return h(
     "div",
-    { class: isUnsure ? "find unsure" : "find" },
+    { class: isUnsure ? "find unsure" : "find", onkeydown: (/** @type {KeyboardEvent} */ event) => keydown(event, page) },
     h("input", {
       id: "find",
       type: "search",
@@ -127,9 +139,8 @@ function searchBox(page) {
       "aria-expanded": String(isOpen),
       "aria-controls": "hits",
       "aria-activedescendant": isOpen && options?.length ? `hit-${searchState.chosen}` : null,
-      oninput: (/** @type {any} */ event) => (searchFinished = search(event.target.value, page)),
-      onkeydown: (/** @type {KeyboardEvent} */ event) => keydown(event, page),
-      onfocus: () => ((searchState.open = true), page?.update()),
+      oninput: () => startSearch(page),
+      onfocus: () => startSearch(page),
     }),
     h(
       "div",
@@ -140,24 +151,29 @@ function searchBox(page) {
   );
 }
 
-/** @param {string} text @param {Page | null} page */
-async function search(text, page) {
-  searchState.text = text.trim();
-  searchState.open = true;
+const searchField = () => /** @type {HTMLInputElement} */ (document.getElementById("find"));
+
+/** Searches for the field's text. @param {Page | null} page */
+function startSearch(page) {
+  Object.assign(searchState, { text: searchField().value.trim(), open: true, chosen: 0 });
+  searchFinished = search(page);
+}
+
+/** Loads the hits, and keeps them current until the list is closed. @param {Page | null} page */
+async function search(page) {
   searchAbort.abort();
+  clearTimeout(searchTimer);
   searchAbort = new AbortController();
   const { signal } = searchAbort;
-  try {
-    const response = searchState.text
-      ? await get(withQuery("/v1/console/find", { dc: page?.route.dc, q: searchState.text, ...SEPARATE_MAINTENANCE }), signal)
-      : null;
-    if (!signal.aborted) Object.assign(searchState, { response, failure: null, chosen: 0 });
-  } catch (error) {
-    if (!signal.aborted) {
-      Object.assign(searchState, { response: null, failure: error instanceof Failure ? error : new Failure(0, String(error)) });
-    }
-  }
-  page?.update();
+  const path = withQuery("/v1/console/find", { dc: page?.route.dc, q: searchState.text, ...SEPARATE_MAINTENANCE });
+  const result = await (searchState.text ? get(path, signal) : Promise.resolve(null)).then(
+    (response) => ({ response, failure: null }),
+    (error) => ({ response: null, failure: error instanceof Failure ? error : new Failure(0, String(error)) }),
+  );
+  if (signal.aborted) return;
+  Object.assign(searchState, result, searchState.chosen >= (result.response?.hits.length ?? 0) && { chosen: 0 });
+  if (searchState.text) searchTimer = setTimeout(() => document.hidden ? close() : search(page), SEARCH_POLL_INTERVAL_S * 1000);
+  draw();
 }
 
 /** @param {KeyboardEvent} event @param {Page | null} page */
@@ -165,26 +181,30 @@ function keydown(event, page) {
   const count = searchState.response?.hits.length ?? 0;
   const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
   if (event.key === "Escape") close();
+  else if (!searchState.open && (step || event.key === "Enter")) startSearch(page);
   // Wait for the latest search: the visible hits may still be those for the first letters.
   else if (event.key === "Enter") searchFinished.then(openChosen);
   else if (step && count) searchState.chosen = (searchState.chosen + step + count) % count;
   else return;
   event.preventDefault();
-  page?.update();
+  draw();
 }
 
 async function openChosen() {
   const hit = searchState.response?.hits[searchState.chosen];
   if (!hit) return;
-  const field = /** @type {HTMLInputElement} */ (document.getElementById("find"));
-  field.value = "";
+  searchField().value = "";
   close();
   await go(toHit(hit));
   document.querySelector("h1")?.focus();
 }
 
+/** Closes the list and drops its hits, which would be stale when it opens again. */
 function close() {
-  searchState.open = false;
+  searchAbort.abort();
+  clearTimeout(searchTimer);
+  Object.assign(searchState, { open: false, response: null, failure: null });
+  requestAnimationFrame(draw); // not now: a click on a hit still needs its link
 }
 
 // --- Keyboard shortcuts ---
@@ -213,6 +233,8 @@ document.addEventListener("keydown", (event) => {
     next.querySelector("a, button")?.focus();
   }
 });
-document.addEventListener("pointerdown", (event) => {
-  if (!(/** @type {Element} */ (event.target).closest(".find"))) close();
-});
+for (const type of ["pointerdown", "focusin"]) {
+  document.addEventListener(type, (event) => {
+    if (searchState.open && !(/** @type {Element} */ (event.target).closest(".find"))) close();
+  });
+}

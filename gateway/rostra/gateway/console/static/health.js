@@ -21,5 +21,24 @@ export function together(counts) {
   return counts.maintenance ? "maintenance" : "passing";
 }
 
+/** @type {WeakMap<object, object>} */
+const unknownRows = new WeakMap();
+
+/**
+ * Returns a row or a check without its claims to be passing, for a page that cannot vouch for them. The result is cached, because tables
+ * recognize an unchanged row by its identity.
+ * @param {any} row @returns {any}
+ */
+export function asUnknown(row) {
+  if (!unknownRows.has(row)) {
+    const unknown = row.state === "passing" && { state: "unknown", since_ms: 0, output: "" };
+    unknownRows.set(row, { ...row, ...unknown, ...(Array.isArray(row.checks) && { checks: row.checks.map(asUnknownCheck) }) });
+  }
+  return unknownRows.get(row);
+}
+
+/** The checks of a lock are only names. @param {any} check */
+const asUnknownCheck = (check) => (typeof check === "string" ? check : asUnknown(check));
+
 /** The query parameter that makes the servers derive the state of a service as `together` does. */
 export const SEPARATE_MAINTENANCE = { maintenance: "separate" };

@@ -1,13 +1,13 @@
 // Shows, edits and deletes one KV key. Writes use check-and-set, so they never overwrite a change that the user has not seen.
 
-import { draw, explain, go } from "./app.js";
+import { draw, explain, go, isOpen } from "./app.js";
 import { change, changedLines, review } from "./dialogs.js";
 import { merge, withLineEnds } from "./difference.js";
 import { h } from "./dom.js";
-import { differenceOf, versions } from "./key_history.js";
+import { differenceOf, hasVersions, versions } from "./key_history.js";
 import { copy, curl, mark } from "./parts.js";
 import { mayWrite } from "./permissions.js";
-import { to, toKey, toNode } from "./routes.js";
+import { CONSUL_KEY_ACTION, to, toKey, toNode } from "./routes.js";
 import { agent, withQuery } from "./server.js";
 import { ago } from "./times.js";
 import { areEqual, bytesOf, deleteEntry, hex, jsonProblem, keyPath, loadKeys, readEntry, textOf, writeEntry, writePath } from "./values.js";
@@ -22,6 +22,12 @@ import { t } from "./words.js";
  * @typedef {{text: string, base: Entry | null, clashes: number, compares: boolean}} Draft
  */
 
+/**
+ * The user's last write on this page: the entry before it, and the new value, which is null for a deletion.
+ * @typedef {{old: Entry | null, bytes: Uint8Array | null}} Write
+ */
+
+const CHANGES = "/v1/console/changes";
 const POLL_INTERVAL_S = 2;
 const MAX_ROWS = 30;
 const SHOWN_BYTES = 4096;
@@ -33,7 +39,7 @@ const LARGE_BYTES = 32_768;
 const drafts = new Map();
 
 addEventListener("beforeunload", (event) => {
-  if ([...drafts.values()].some(({ text, base }) => text !== shownText(base))) event.preventDefault();
+  if (isOpen() && [...drafts.values()].some(({ text, base }) => text !== shownText(base))) event.preventDefault();
 });
 
 /** Returns the value as a `<textarea>` holds it, with normalized line endings. @param {Entry | null} entry */
@@ -43,20 +49,24 @@ const shownText = (entry) => (entry?.text ?? "").replace(/\r\n?/g, "\n");
 export function valueView(page, key) {
   const { response, failure } = loadKeys(page, key, {}, { every_s: POLL_INTERVAL_S, by: entryPoller() });
   if (response !== undefined) page.state.entry = response;
+  page.state.isEditing = page.state.entry !== undefined && drafts.has(draftName(page, key));
+  if (failure?.status === 403 && !page.state.isEditing) Object.assign(page.state, { entry: undefined, write: undefined });
   const entry = /** @type {Entry | null | undefined} */ (page.state.entry);
   const isWritable = mayWrite(page, "key", key);
   if (entry === undefined) {
-    const isCreated = page.state.old === null;
+    const isCreated = page.state.write?.old === null;
     return [
       h("p", failure && { class: "notice" }, failure ? explain(failure) : t("live.loading")),
       isCreated && h("p", { class: "notice done", role: "status" }, t("keys.written")),
     ];
   }
+  if (entry) page.state.has_existed = true;
+  if (page.state.write && isOvertaken(page.state.write, entry)) page.state.write = undefined;
   const draft = isWritable &&
     (drafts.get(draftName(page, key)) ?? (!entry && page.route.query.has("new") ? startDraft(page, key, null) : undefined));
   return [
     failure && h("p", { class: "notice" }, explain(failure)),
-    page.state.old !== undefined && !draft && writtenNotice(page, key, entry),
+    page.state.write && !draft && writtenNotice(page, key, entry),
     entry && facts(page, entry),
     draft ? editor(page, key, entry, draft) : entry ? value(page, key, entry) : missing(page, key),
     isWritable === false && !agent.read_only && h("p", { class: "quiet" }, t("keys.not_writable")),
@@ -93,9 +103,7 @@ function edit(page, key, entry) {
 
 /** @param {Page} page @param {Entry} entry */
 function facts(page, entry) {
-  const { dc } = page.route;
-  const seen = page.load(withQuery("/v1/console/changes", { dc, last: "168h", kind: "key", q: entry.key })).response?.rows;
-  const last = seen?.find((/** @type {any} */ row) => row.id === entry.key);
+  const last = lastChange(page, entry);
   const problem = entry.text !== null && jsonProblem(entry.key, entry.text);
   return h(
     "ul",
@@ -109,6 +117,14 @@ function facts(page, entry) {
     problem && h("li", { class: "state warning" }, mark("warning"), " ", t("keys.no_json")),
     entry.session && h("li", null, lockHolder(page, entry)),
   );
+}
+
+/** Returns the change that wrote this version of the key, if the server remembers it. @param {Page} page @param {Entry} entry */
+function lastChange(page, { key, index }) {
+  if (page.state.changes_of !== index) page.forget(CHANGES);
+  page.state.changes_of = index;
+  const { response } = page.load(withQuery(CHANGES, { dc: page.route.dc, kind: "key", q: key, before: index + 1, limit: 1 }));
+  return response?.rows.find((/** @type {any} */ row) => row.index === index);
 }
 
 /** @param {Page} page @param {Entry} entry */
@@ -154,15 +170,16 @@ function value(page, key, entry) {
  * @param {string} key
  */
 function consulRedirect(key) {
-  const [, name = "", action] = /^(?:(.*)\/)?(edit|create)$/.exec(key) ?? [];
+  const [, name = "", action] = CONSUL_KEY_ACTION.exec(key) ?? [];
   if (action === "create") return toKey(name && `${name}/`, { create: "1" });
   return action && name ? toKey(name) : "";
 }
 
 /** @param {Page} page @param {string} key */
 function missing(page, key) {
-  const redirect = page.state.old === undefined && !page.route.query.has("new") && consulRedirect(key);
-  if (redirect) queueMicrotask(() => go(redirect, { replace: true }));
+  const isOwnUrl = page.state.has_existed || ["new", "key"].some((name) => page.route.query.has(name));
+  const redirect = !isOwnUrl && consulRedirect(key);
+  if (redirect && hasVersions(page, key) === false) queueMicrotask(() => go(redirect, { replace: true }));
   return h(
     "div",
     { class: "empty" },
@@ -179,7 +196,7 @@ function editor(page, key, entry, draft) {
   const problem = jsonProblem(key, draft.text);
   const rows = Math.min(Math.max(draft.text.split("\n").length + 1, 4), MAX_ROWS);
   const oninput = (/** @type {any} */ event) => ((draft.text = event.target.value), page.update());
-  const cancel = () => (drafts.delete(draftName(page, key)), entry ? page.update() : go(toKey(key.replace(/[^/]*\/?$/, ""))));
+  const cancel = () => (drafts.delete(draftName(page, key)), entry ? draw() : go(toKey(key.replace(/[^/]*\/?$/, ""))));
   return [
     hasConflict && conflictNotice(page, entry, draft),
     draft.clashes > 0 && h("p", { class: "notice", role: "status" }, t("keys.clashes", { count: draft.clashes })),
@@ -257,7 +274,7 @@ async function reviewWrite(page, key, before, bytes, flags) {
     },
     reload: () => page.forget(keyPath(key, dc)),
   });
-  if (done) await afterWrite(page, key, before);
+  if (done) await afterWrite(page, key, { old: before, bytes });
 }
 
 /** @param {Page} page @param {string} key @param {Entry} entry */
@@ -271,27 +288,34 @@ async function deleteKey(page, key, entry) {
     danger: true,
     write: () => deleteEntry(path),
   });
-  if (done) await afterWrite(page, key, entry);
+  if (done) await afterWrite(page, key, { old: entry, bytes: null });
 }
 
 /**
  * Reloads the key after a write, and keeps the old entry so that it can be restored.
- * @param {Page} page @param {string} key @param {Entry | null} old
+ * @param {Page} page @param {string} key @param {Write} write
  */
-async function afterWrite(page, key, old) {
+async function afterWrite(page, key, write) {
   page.state.entry = await readEntry(keyPath(key, page.route.dc)).catch(() => page.state.entry);
-  page.state.old = old;
+  page.state.write = write;
   page.forget();
   page.setQuery({ new: "" });
 }
 
+/** Whether another write has followed the user's. @param {Write} write @param {Entry | null} entry */
+function isOvertaken({ old, bytes }, entry) {
+  const isUnread = !!old && entry?.index === old.index;
+  const isOwn = entry && bytes ? areEqual(entry.bytes, bytes) : !entry && !bytes;
+  return !isUnread && !isOwn;
+}
+
 /** Confirms a write, and offers to restore the old value. @param {Page} page @param {string} key @param {Entry | null} entry */
 function writtenNotice(page, key, entry) {
-  const { old } = page.state;
+  const { old, bytes } = /** @type {Write} */ (page.state.write);
   return h(
     "p",
     { class: "notice done", role: "status" },
-    t(entry ? "keys.written" : "keys.deleted"),
+    t(bytes ? "keys.written" : "keys.deleted"),
     " ",
     old && change(t("keys.put_back"), () => reviewWrite(page, key, entry, old.bytes, old.flags)),
   );

@@ -33,7 +33,7 @@ const timeAndAuthorColumns = (page) => [
 export function versions(page, key, index, restore) {
   if (page.state.versions_of !== index) page.forget(ROUTE);
   page.state.versions_of = index;
-  const { response, failure } = page.load(historyPath(page, key, { "no-values": "true" }), { every_s: POLL_INTERVAL_S, by: readAll });
+  const { response, failure } = loadVersions(page, key);
   const history = page.state.history = response ?? page.state.history;
   const heading = h("h2", null, t("versions.title"));
   if (failure || !history) return [heading, loadingOrError(failure)];
@@ -68,6 +68,15 @@ export function versions(page, key, index, restore) {
     ),
   ];
 }
+
+/** Whether the key on the page has versions. Undefined until they are loaded. @param {Page} page @param {string} key */
+export function hasVersions(page, key) {
+  const { response, failure } = loadVersions(page, key);
+  return failure ? false : response && response.Versions?.length > 0;
+}
+
+/** @param {Page} page @param {string} key */
+const loadVersions = (page, key) => page.load(historyPath(page, key, { "no-values": "true" }), { every_s: POLL_INTERVAL_S, by: readAll });
 
 /** Shows the deleted keys under the prefix, at any depth. @param {Page} page @param {string} prefix */
 export function deletedKeys(page, prefix) {

@@ -1,7 +1,7 @@
 // Login through an OpenID Connect provider, and logout. The servers exchange the authorization code, so the console only receives its ACL
 // token.
 
-import { explain, go } from "./app.js";
+import { closeConsole, explain, restart } from "./app.js";
 import { showError } from "./dialogs.js";
 import { h } from "./dom.js";
 import { Failure, root, token, write } from "./server.js";
@@ -66,7 +66,7 @@ export async function finishLogin(parameters) {
     return t("login.provider", { text: [error, parameters.get("error_description")].filter(Boolean).join(": ") });
   }
   sessionStorage.setItem(ISSUED_TOKEN_KEY, token.get());
-  await go(back, { replace: true });
+  restart(back);
   return "";
 }
 
@@ -78,8 +78,9 @@ export async function forgetToken() {
   const failure = isLoggedIn() ? await write("POST", "/v1/acl/logout").then(() => null, (error) => error) : null;
   token.set("");
   sessionStorage.removeItem(ISSUED_TOKEN_KEY);
-  await go(location.href, { replace: true });
-  if (failure && !failure.message.includes("ACL not found")) showError(t("login.not_ended", { text: errorMessage(failure) }));
+  closeConsole();
+  if (failure && !failure.message.includes("ACL not found")) await showError(t("login.not_ended", { text: errorMessage(failure) }));
+  restart(location.href);
 }
 
 /** Returns the server's error message if it responded. The messages of `explain` assume a problem with a token. @param {any} failure */

@@ -19,6 +19,9 @@ export const mark = (state) => h("i", { class: `mark ${state || "none"}`, "aria-
 /** Shows the icon of a health state with a label. @param {string} state @param {string} [word] */
 export const badge = (state, word) => h("span", { class: `state ${state}` }, mark(state), " ", word ?? t(`state.${state || "none"}`));
 
+/** Returns a text such as "3 passing". @param {Page} page @param {string} state @param {number} count */
+export const countIn = (page, state, count) => `${number(count)} ${t(`state.${state === "passing" && page.isUnsure ? "unknown" : state}`)}`;
+
 /**
  * Shows the state of a service or an instance. In maintenance, the label also says whether a check is critical.
  * @param {string} state @param {boolean} isFailing
@@ -195,7 +198,7 @@ function stateButtons(page, states) {
     { class: "choices", role: "group", "aria-label": t("list.state") },
     choice("", t("list.every", { count: total })),
     states.filter((state) => counts[state] || state === chosen).map((state) =>
-      choice(state, mark(state), ` ${number(counts[state])} ${t(`state.${state}`)}`)
+      choice(state, mark(state), " ", countIn(page, state, counts[state]))
     ),
   );
 }
@@ -238,11 +241,11 @@ export const withoutToken = () =>
   agent.acl && !token.get() &&
   h("p", { class: "notice" }, t("access.no_token"), " ", h("a", { href: toSettings() }, t("access.enter_token")));
 
-const CLUSTER_POLL_INTERVAL_S = 15;
+const CLUSTER_POLL_INTERVAL_S = 5;
 
 /** Polls the state of the cluster, for the header and for pages. @param {Page} page */
 export const loadCluster = (page) =>
-  page.load(withQuery("/v1/console/cluster", { dc: page.route.dc }), { every_s: CLUSTER_POLL_INTERVAL_S });
+  page.load(withQuery("/v1/console/cluster", { dc: page.route.dc }), { every_s: CLUSTER_POLL_INTERVAL_S, eager: true });
 
 /** Returns a short description of the cluster's state. @param {any} cluster */
 export function clusterWords(cluster) {

@@ -19,7 +19,7 @@ let last = {};
 
 /**
  * Returns the resources to which the token has some read access in the page's datacenter. Returns undefined until the agent responds, and
- * null if no restriction is known. A token that expires while a page is open keeps its result, so that the page stays visible.
+ * null if no restriction is known.
  * @param {Page} page @returns {string[] | null | undefined}
  */
 export function readable(page) {

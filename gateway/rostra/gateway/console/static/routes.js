@@ -111,9 +111,12 @@ export function toInstance({ service, node, id }) {
   return to(`services/${[service, "instances", node, id].map(encodeURIComponent).join("/")}`);
 }
 
+/** The paths KEY/edit and PREFIX/create of Consul's UI. */
+export const CONSUL_KEY_ACTION = /^(?:(.*)\/)?(edit|create)$/s;
+
 /** @param {string} key A key, or a prefix if it ends in a slash. @param {Record<string, any>} [query] */
 export const toKey = (key, query) =>
-  /^\/|\/\/|(^|\/)\.\.?(\/|$)|\\/.test(key)
+  /^\/|\/\/|(^|\/)\.\.?(\/|$)|\\/.test(key) || CONSUL_KEY_ACTION.test(key)
     ? to("kv/", { key, ...query })
     : to(`kv/${key.split("/").map(encodeURIComponent).join("/")}`, query);
 

@@ -10,10 +10,12 @@ import { number, t } from "./words.js";
 
 /** @typedef {import("./app.js").Page} Page */
 /** @typedef {{time_ms: number, instances: import("./health.js").Counts}} Step */
-/** @typedef {{response: {steps: Step[], reaches_ms: number} | undefined, failure: any}} Loaded */
+/** @typedef {{from_ms: number, until_ms: number}} Period */
+/** @typedef {{steps: Step[], leaderless: Period[], reaches_ms: number, now_ms: number, known_leader: boolean}} History */
+/** @typedef {{response: History | undefined, failure: any}} Loaded */
 
 const SPANS = /** @type {Record<string, number>} */ ({ "1h": 3_600_000, "6h": 21_600_000, "24h": 86_400_000 });
-const POLL_INTERVAL_S = 15;
+const POLLING = { every_s: 15, eager: true };
 const MIN_SPAN_MS = 1000;
 const WIDTH = 1000;
 const HEIGHT = 24;
@@ -31,7 +33,7 @@ const DESCRIBED_STEPS = 8;
 export function history(page, subject, defaultSpan) {
   const chosen = page.route.query.get("last") ?? "";
   const last = chosen in SPANS ? chosen : defaultSpan;
-  const loaded = page.load(pathOf(page, subject, last), { every_s: POLL_INTERVAL_S });
+  const loaded = page.load(pathOf(page, subject, last), POLLING);
   const span_ms = trimmedSpan([loaded], SPANS[last]);
   const top = loaded.response && !loaded.failure ? number(mostInstances(loaded.response.steps)) : "";
   const choice = (/** @type {string} */ span) =>
@@ -49,7 +51,7 @@ export function history(page, subject, defaultSpan) {
       h("span", { class: "choices", role: "group", "aria-label": t("history.span") }, Object.keys(SPANS).map(choice)),
       span_ms < SPANS[last] && h("span", { class: "quiet" }, t("history.from", { time: moment(now() - span_ms) })),
     ),
-    healthChart([{ side: valueAxis(top), plot: strip(loaded, span_ms) }], span_ms),
+    healthChart([{ side: valueAxis(top), plot: strip(page, loaded, span_ms) }], span_ms),
   );
 }
 
@@ -62,11 +64,11 @@ export function histories(page, services, last) {
   // A page may stay open for weeks, so stop polling a service that has left the list.
   for (const path of page.state.histories ?? []) if (!paths.includes(path)) page.forget(path);
   page.state.histories = paths;
-  const loaded = paths.map((path) => page.load(path, { every_s: POLL_INTERVAL_S }));
+  const loaded = paths.map((path) => page.load(path, POLLING));
   const span_ms = trimmedSpan(loaded, SPANS[last]);
   const rows = services.map((name, at) => ({
     side: h("a", { key: name, href: toService(name, { last }), "aria-label": `${name}: ${duration(span_ms)}` }, name),
-    plot: strip(loaded[at], span_ms),
+    plot: strip(page, loaded[at], span_ms),
   }));
   return services.length > 0 && [
     h("h2", null, t("now.hours", { time: duration(span_ms) })),
@@ -79,7 +81,7 @@ export function histories(page, services, last) {
  * @param {{side: import("./dom.js").Child, plot: import("./dom.js").Child}[]} rows @param {number} span_ms
  */
 function healthChart(rows, span_ms) {
-  const entries = STATES.map((state) => ({ series: state, label: t(`state.${state}`) }));
+  const entries = [...STATES, "unknown"].map((state) => ({ series: state, label: t(`state.${state}`) }));
   return timeChart({
     label: t("now.hours", { time: duration(span_ms) }),
     rows,
@@ -108,11 +110,14 @@ const mostInstances = (steps) => Math.max(1, ...steps.map((step) => total(step.i
 
 /**
  * Draws one strip. After a failed request it shows a text instead, because the last known state must not be extended to the present.
- * @param {Loaded} loaded @param {number} span_ms
+ * @param {Page} page @param {Loaded} loaded @param {number} span_ms
  */
-function strip({ response, failure }, span_ms) {
-  if (failure || !response) return h("div", { class: "plot strip quiet" }, t(failure ? "history.unknown" : "history.loading"));
-  const { steps, reaches_ms } = response;
+function strip(page, { response, failure }, span_ms) {
+  const text = (/** @type {string} */ name) => h("div", { class: "plot strip quiet" }, t(name));
+  if (failure || page.failure || !response) return text(failure || page.failure ? "history.unknown" : "history.loading");
+  const { steps, leaderless, reaches_ms, now_ms, known_leader } = response;
+  const isOngoing = (/** @type {Period} */ { until_ms }) => !known_leader && until_ms >= now_ms;
+  if ((page.isLeaderless || !known_leader) && !leaderless.some(isOngoing)) return text("history.no_leader");
   const end_ms = now();
   const start_ms = end_ms - span_ms;
   const x = (/** @type {number} */ time_ms) => (Math.min(Math.max(time_ms - start_ms, 0), span_ms) / span_ms) * WIDTH;
@@ -130,9 +135,17 @@ function strip({ response, failure }, span_ms) {
   });
   // Draw the passing steps first, so that none of them covers a short step before it.
   drawn.sort((one, other) => Number(other.isPassing) - Number(one.isPassing));
+  const gaps = leaderless.filter(({ until_ms }) => until_ms > known_ms).map((period) => {
+    const [from_ms, until_ms] = [Math.max(period.from_ms, known_ms), isOngoing(period) ? end_ms : period.until_ms];
+    const width = Math.max(x(until_ms) - x(from_ms), MIN_UNHEALTHY_WIDTH);
+    const words = t(isOngoing(period) ? "history.gap_now" : "history.gap", { time: duration(until_ms - from_ms) });
+    const title = h("title", null, `${moment(from_ms)}: ${words}`);
+    const shape = h("rect", { class: "series unknown", x: Math.min(x(from_ms), WIDTH - width), y: 0, width, height: HEIGHT }, title);
+    return { from_ms, words, shape };
+  });
   return plot(
-    { kind: "strip", width: WIDTH, height: HEIGHT, description: describeHistory(steps, known_ms) },
-    drawn.map(({ shape }) => shape),
+    { kind: "strip", width: WIDTH, height: HEIGHT, description: describeHistory(steps, gaps, known_ms) },
+    [...drawn, ...gaps].map(({ shape }) => shape),
   );
 }
 
@@ -160,9 +173,10 @@ function describeStep({ instances }) {
   return parts.map((state) => `${instances[state]} ${t(`state.${state}`)}`).join(", ") || t("history.none");
 }
 
-/** @param {Step[]} steps @param {number} known_ms */
-function describeHistory(steps, known_ms) {
-  const last = steps.slice(-DESCRIBED_STEPS).map((step) => `${moment(Math.max(step.time_ms, known_ms))} ${describeStep(step)}`);
-  const unhealthyCount = steps.filter(isUnhealthy).length;
-  return `${t("history.label", { count: unhealthyCount })} ${last.join("; ")}`;
+/** @param {Step[]} steps @param {{from_ms: number, words: string}[]} gaps The periods without a leader. @param {number} known_ms */
+function describeHistory(steps, gaps, known_ms) {
+  const events = [...steps.map((step) => ({ from_ms: Math.max(step.time_ms, known_ms), words: describeStep(step) })), ...gaps];
+  const last = events.sort((one, other) => one.from_ms - other.from_ms).slice(-DESCRIBED_STEPS);
+  const label = t(gaps.length ? "history.label_gaps" : "history.label", { count: steps.filter(isUnhealthy).length, gaps: gaps.length });
+  return `${label} ${last.map(({ from_ms, words }) => `${moment(from_ms)} ${words}`).join("; ")}`;
 }

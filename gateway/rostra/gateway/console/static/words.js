@@ -58,6 +58,9 @@ const WORDS = {
   "live.resume": ["Resume", "继续"],
   "live.lost": ["Disconnected since {time}. Showing the last known state.", "自 {time} 起连接中断，显示的是当时的状态。"],
   "live.loading": ["Loading …", "加载中……"],
+  "live.reload": ["Reload", "重新加载"],
+  "live.no_module": ["The agent has not sent this page yet. Retrying automatically.", "代理尚未发送此页面，页面会自动重试。"],
+  "live.last_known": ["last known: {text}", "最后已知：{text}"],
   "live.no_leader": [
     "No cluster leader. Showing the server's last known state, which may be stale.",
     "应答的服务器没有 leader。这是它最后已知的状态，可能已过时。",
@@ -165,6 +168,10 @@ const WORDS = {
   "keys.value": ["Value", "值"],
   "keys.empty": ["The value is empty.", "值为空。"],
   "keys.missing": ["Key not found.", "没有这个名称的键。"],
+  "keys.dots": [
+    "Browsers cannot send the name “{name}” in a URL. Enter a longer name, or use rostra kv.",
+    "浏览器无法在 URL 中发送名称“{name}”。请输入更长的名称，或使用 rostra kv。",
+  ],
   "keys.not_writable": ["This token cannot modify this key.", "此令牌无权修改该键。"],
   "keys.edit": ["Edit", "编辑"],
   "keys.review": ["Review …", "检查更改……"],
@@ -707,6 +714,7 @@ const WORDS = {
 
   // Now
   "now.well": ["{count||All }{count} {count|service is|services are} healthy", "全部 {count} 个服务正常"],
+  "now.unsure": ["The current status is unknown", "当前状态未知"],
   "now.well_visible": ["No problems visible to this token", "此令牌可见的范围内没有问题"],
   "now.old": ["No cluster leader: the current status is unknown", "没有 leader：当前状态未知"],
   "now.node_warnings": ["{count} {count|node has|nodes have} warnings", "{count} 个节点有警告"],
@@ -886,6 +894,7 @@ const WORDS = {
   "node.if_stops": ["Impact if this node stops", "如果停止"],
   "node.stopped": ["Impact of this failure", "缺少该节点"],
   "node.server": ["The cluster tolerates losing this server.", "集群可以失去这台服务器。"],
+  "node.server_lost": ["The cluster accepts writes without this server.", "没有这台服务器，集群仍可写入。"],
   "node.last_server": ["The cluster cannot tolerate losing a server: writes would fail.", "集群不能再失去服务器，否则无法写入。"],
   "node.unknown_server": ["It is unknown whether the cluster tolerates losing this server.", "集群能否失去这台服务器未知。"],
   "node.near": ["Round-trip times", "往返时间"],
@@ -905,6 +914,8 @@ const WORDS = {
   ],
   "impact.unknown": ["The impact on services is unknown: the current state could not be read.", "对服务的影响未知：无法读取当前状态。"],
   "impact.unknown_locks": ["Locks that are not listed may also be released.", "是否会释放未列出的锁未知。"],
+  "impact.unknown_held": ["The node may still hold locks that are not listed.", "该节点可能仍持有未列出的锁。"],
+  "impact.locks_held": ["Locks still held:", "仍持有以下锁："],
   "impact.locks": ["Locks released:", "以下锁将被释放："],
 
   // Operator actions on instances and nodes
@@ -1005,6 +1016,13 @@ const WORDS = {
   "history.instances": ["Instances:", "实例："],
   "history.loading": ["Loading history …", "正在加载历史记录……"],
   "history.unknown": ["Unknown: the history could not be loaded.", "未知：无法加载历史记录。"],
+  "history.no_leader": ["Unknown: there is no cluster leader.", "未知：集群没有 leader。"],
+  "history.gap": ["unknown for {time}, no leader known", "{time} 内状态未知，没有已知的 leader"],
+  "history.gap_now": ["unknown until now, no leader known", "至今状态未知，没有已知的 leader"],
+  "history.label_gaps": [
+    "Health history, {count} unhealthy {count|period|periods}, {gaps} unknown:",
+    "健康历史，{count} 次异常，{gaps} 次未知：",
+  ],
   "history.span": ["Time range", "时间范围"],
   "history.from": ["History starts at {time}", "记录始于 {time}"],
   "history.none": ["no instances", "没有实例"],

@@ -76,7 +76,11 @@ function serverTable(page) {
       title: t("services.state"),
       class: "wraps",
       cell: (/** @type {any} */ server) =>
-        server.reason ? badge("critical", server.reason) : server.healthy ? badge("passing", t("cluster.well")) : badge("unknown"),
+        server.reason
+          ? badge("critical", server.reason)
+          : server.healthy && !page.isUnsure
+          ? badge("passing", t("cluster.well"))
+          : badge("unknown"),
     },
   ];
   const leaderColumns = [

@@ -4,7 +4,7 @@ import { deregister, hasAgent, instanceMaintenance } from "../actions.js";
 import { checkList, metaList } from "../checks.js";
 import { h } from "../dom.js";
 import { total, usable } from "../health.js";
-import { lossesIn, SERVERS } from "../impact.js";
+import { loadLosses, SERVERS } from "../impact.js";
 import { hostPort, instanceBadge, reason } from "../instances.js";
 import { copy, curl, hides, nothingIn } from "../parts.js";
 import { to, toNode, toService } from "../routes.js";
@@ -30,11 +30,10 @@ export default {
     const [row] = page.data.rows;
     if (!row) return notFound(page, service, id);
     const path = withQuery("/v1/console/instances", { dc: page.route.dc, service, limit: 1 });
-    const loaded = page.load(path, { every_s: POLL_INTERVAL_S });
-    const all = !hides(loaded.response) && loaded.response?.counts;
-    const isUsable = ["passing", "warning"].includes(row.state);
+    const loaded = page.load(path, { every_s: POLL_INTERVAL_S, eager: true });
+    const all = !page.isUnsure && !hides(loaded.response) && loaded.response?.counts;
     const returnKey = row.state === "maintenance" ? "instance.after_maintenance" : "instance.comes_back";
-    const loss = lossesIn(loaded, ({ counts }) => [{ service, usable: usable(counts), left: usable(counts) - Number(isUsable) }]);
+    const loss = loadLosses(page, { node, service, id });
     return [
       h(
         "p",
@@ -56,7 +55,7 @@ export default {
           h("a", { href: toNode(node) }, node),
           !hasAgent(row.checks) && h("span", { class: "quiet" }, ` (${t("nodes.no_agent")})`),
         ),
-        h("span", null, t("instance.since"), " ", start(row.since_ms)),
+        row.state !== "unknown" && h("span", null, t("instance.since"), " ", start(row.since_ms)),
       ),
       h("p", null, t("instance.in_dns"), " ", h("b", null, reason(row)), row.dns?.answered === false && `. ${t(returnKey)}`),
       service !== SERVERS && h("p", { class: "actions" }, instanceMaintenance(page, row, loss), deregister(page, row)),

@@ -31,9 +31,14 @@ export default {
   heading: (page) => breadcrumbs(page.route.names.key ?? ""),
   view: (page) => [
     isLeaderless(page) && h("p", { key: "old", class: "notice", role: "status" }, t("live.no_leader")),
-    isPrefix(page.route) ? prefixView(page, page.route.names.key ?? "") : valueView(page, page.route.names.key),
+    isPrefix(page.route)
+      ? prefixView(page, page.route.names.key ?? "")
+      : unaddressable(page.route.names.key) || valueView(page, page.route.names.key),
   ],
 };
+
+/** Returns a notice for the names "." and "..", which browsers remove from any URL, or false for other names. @param {string} name */
+const unaddressable = (name) => /^\.\.?$/.test(name) && h("p", { class: "notice" }, t("keys.dots", { name }));
 
 /** Shows the path of a key, with a link for each parent prefix. @param {string} key */
 function breadcrumbs(key) {
@@ -65,7 +70,8 @@ function prefixView(page, prefix) {
       ],
     }),
     query.has("create") && mayCreate && newKey(page, prefix),
-    showsDeleted ? [h("h2", null, t("versions.deleted_keys")), deletedKeys(page, searchPrefix)] : currentKeys(page, prefix, searchPrefix),
+    unaddressable(searchPrefix) ||
+    (showsDeleted ? [h("h2", null, t("versions.deleted_keys")), deletedKeys(page, searchPrefix)] : currentKeys(page, prefix, searchPrefix)),
   ];
 }
 
@@ -74,7 +80,7 @@ function currentKeys(page, prefix, searchPrefix) {
   const { query, dc } = page.route;
   const parameters = { keys: "true", separator: "/", limit: PAGE_SIZE + 1, "start-after": query.get("after") };
   const { response, failure } = loadKeys(page, searchPrefix, parameters, { every_s: POLL_INTERVAL_S, by: readNames });
-  if (response) page.state.names = response;
+  if (response || failure?.status === 403) page.state.names = response;
   const names = /** @type {string[] | undefined} */ (page.state.names);
   return [
     failure && h("p", { class: "notice" }, explain(failure)),

@@ -4,7 +4,8 @@ import { nodeMaintenance, removeNode } from "../actions.js";
 import { checkList, metaList } from "../checks.js";
 import { roundTrip } from "../distances.js";
 import { h } from "../dom.js";
-import { line, lockLines, losses, lossesIn, SERVERS } from "../impact.js";
+import { asUnknown } from "../health.js";
+import { line, loadLosses, lockLines, losses } from "../impact.js";
 import { hostPort, inDns, instanceBadge } from "../instances.js";
 import { copy, curl, hides, list, loadCluster, nothingIn, table } from "../parts.js";
 import { isLink } from "../permissions.js";
@@ -35,7 +36,7 @@ export default {
     const name = page.route.names.node ?? "";
     const node = loadNode(page);
     const checks = page.data.node_checks;
-    const loss = lossesWithout(page, name, node);
+    const loss = loadLosses(page, { node: name }, node?.failed);
     if (node === null) return notFound(page, name);
     return [
       node &&
@@ -74,8 +75,10 @@ export default {
 function loadNode(page) {
   const { response } = page.load(withQuery("/v1/console/nodes", { dc: page.route.dc, node: page.route.names.node }), {
     every_s: POLL_INTERVAL_S,
+    eager: true,
   });
-  return response && (response.rows[0] ?? null);
+  if (!response?.rows.length) return response && null;
+  return page.isUnsure || !response.known_leader ? asUnknown(response.rows[0]) : response.rows[0];
 }
 
 /** @type {import("../parts.js").Column[]} */
@@ -84,24 +87,9 @@ const COLUMNS = [
   { title: t("services.name"), class: "name", cell: (row) => h("a", { href: toService(row.service) }, row.service) },
   { title: t("service.instance"), class: "short", named: true, cell: (row) => h("a", { href: toInstance(row) }, row.id) },
   { title: t("service.address"), class: "medium", narrow: false, cell: hostPort },
-  { title: t("services.since"), class: "number", cell: (row) => since(row.since_ms) },
+  { title: t("services.since"), class: "number", named: true, cell: (row) => since(row.since_ms) },
   { title: t("service.in_dns"), class: "why", narrow: "under", named: true, cell: inDns },
 ];
-
-/**
- * Returns what each service loses without the node, or undefined while that is loading.
- * @param {Page} page @param {string} name @param {any} node
- */
-function lossesWithout(page, name, node) {
-  // A failed node's instances no longer count as usable, so they are added back to get the count before the failure.
-  const lostInstances = (/** @type {string} */ service) =>
-    node?.failed ? page.data.rows.filter((/** @type {any} */ row) => row.service === service).length : 0;
-  return lossesIn(
-    page.load(withQuery("/v1/console/impact", { dc: page.route.dc, node: name }), { every_s: POLL_INTERVAL_S }),
-    (/** @type {{services: import("../impact.js").Loss[]}} */ { services }) =>
-      services.filter(({ service }) => service !== SERVERS).map((each) => ({ ...each, usable: each.usable + lostInstances(each.service) })),
-  );
-}
 
 /**
  * Shows the impact of stopping the node on services, quorum and locks.
@@ -113,16 +101,20 @@ const impact = (page, name, node, loss) => [
     "ul",
     { class: "impact" },
     losses(loss),
-    node?.kind === "server" && serverLossLine(page),
-    isLink(page) === false && lockLines(loadLocks(page, name), name),
+    node?.kind === "server" && serverLossLine(page, node),
+    isLink(page) === false && lockLines(loadLocks(page, name), name, node?.failed),
   ),
 ];
 
-/** Shows whether the cluster tolerates the loss of a server. @param {Page} page */
-function serverLossLine(page) {
+/** Shows whether the cluster tolerates the loss of this server. @param {Page} page @param {any} node */
+function serverLossLine(page, { name, failed }) {
   const { response, failure } = loadCluster(page);
+  if (page.isLeaderless) return line("critical", t("cluster.says_none"));
   if (failure || !response?.from_leader) return (failure || response) && line("unknown", t("node.unknown_server"));
-  return line(response.can_lose ? "passing" : "critical", t(response.can_lose ? "node.server" : "node.last_server"));
+  if (response.state === "critical") return line("critical", t("cluster.says_too_few"));
+  const server = response.servers.find((/** @type {any} */ each) => each.name === name);
+  if (server?.essential) return line("critical", t("node.last_server"));
+  return line("passing", t(failed ? "node.server_lost" : "node.server"));
 }
 
 /** Loads the locks whose key, holder or node contains this node's name. @param {Page} page @param {string} name */

@@ -45,7 +45,7 @@ const COLUMNS = [
   { title: t("service.node"), class: "name", cell: (row) => h("a", { href: toNode(row.name) }, row.name) },
   { title: t("service.address"), class: "medium", cell: (row) => row.address },
   { title: t("nodes.instances"), class: "number", narrow: false, cell: (row) => number(row.instances) },
-  { title: t("services.since"), class: "number", cell: (row) => since(row.since_ms) },
+  { title: t("services.since"), class: "number", named: true, cell: (row) => since(row.since_ms) },
   { title: t("services.reason"), class: "why", narrow: "under", cell: (row) => row.reason },
   { title: t("nodes.agent"), class: "medium", narrow: false, cell: nodeAgent },
 ];

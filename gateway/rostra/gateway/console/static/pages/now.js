@@ -6,6 +6,7 @@ import {
   alsoInMaintenance,
   badge,
   clusterWords,
+  countIn,
   firstService,
   healthBadge,
   hides,
@@ -54,9 +55,9 @@ export default {
       h(
         "div",
         { key: "tiles", class: "tiles" },
-        countsTile("services", page.data),
-        countsTile("nodes", page.data),
-        !isLink(page) && serversTile(page.data.cluster),
+        countsTile("services", page),
+        countsTile("nodes", page),
+        !isLink(page) && serversTile(page.failure ? { state: "unknown" } : page.data.cluster),
       ),
       !total(services) && (readsOnlyKeys(page) ? h("p", null, h("a", { href: to("kv/") }, t("now.to_keys"))) : firstService(page.data)),
       rows.length > 0 &&
@@ -94,7 +95,7 @@ function heading(page) {
   const { data } = page;
   const statusRows = statusProblems(page);
   const { services, nodes, certificates, problem_count, gone_count, well_since_ms } = data;
-  if (!data.known_leader) return [mark("critical"), " ", t("now.old")];
+  if (page.isLeaderless) return [mark("critical"), " ", t("now.old")];
   if (data.cluster.state === "critical") return [mark("critical"), " ", t("cluster.says_too_few")];
   const maintenance = [
     services.maintenance && t("now.maintenance", { count: services.maintenance }),
@@ -118,6 +119,7 @@ function heading(page) {
   if (maintenance.length) return [mark("maintenance"), " ", headline(maintenance)];
   if (!total(services)) return t("nav.now");
   if (hides(data, "service", "node")) return [mark("unknown"), " ", t("now.well_visible")];
+  if (page.isUnsure) return [mark("unknown"), " ", t("now.unsure")];
   const since = well_since_ms > 0 && t("now.well_since", { time: moment(well_since_ms) });
   return [mark("passing"), " ", t("now.well", { count: total(services) }), since];
 }
@@ -174,7 +176,7 @@ const COLUMNS = [
   { title: t("services.state"), class: "tight", cell: stateCell },
   { title: t("now.what"), class: "name", cell: subjectCell },
   { title: t("services.usable"), class: "number", named: true, cell: usableCell },
-  { title: t("services.since"), class: "number", cell: (row) => start(row.since_ms) },
+  { title: t("services.since"), class: "number", named: true, cell: (row) => start(row.since_ms) },
   { title: t("services.reason"), class: "why whole", narrow: "under", cell: reasonCell },
 ];
 
@@ -226,15 +228,16 @@ function effects({ state, lost_services, reduced_services, reduced_count }) {
 
 /**
  * Shows a tile with the number of services or nodes in each state. Each number links to the filtered list.
- * @param {"services" | "nodes"} list @param {any} data
+ * @param {"services" | "nodes"} list @param {Page} page
  */
-function countsTile(list, data) {
+function countsTile(list, page) {
+  const { data } = page;
   const counts = /** @type {import("../health.js").Counts} */ (data[list]);
   const isHidden = hides(data, "node") || (list === "services" && hides(data, "service"));
   if (!total(counts) && isHidden) return tile(t(`nav.${list}`), badge("unknown"));
   const states = STATES.filter((state) => counts[state]);
   const links = states.map((state) => {
-    const label = `${number(counts[state])} ${t(`state.${state}`)}`;
+    const label = countIn(page, state, counts[state]);
     return h("a", { class: `state ${state}`, href: to(list, { state }) }, mark(state), ` ${label}`);
   });
   return tile(h("a", { href: to(list) }, t(`now.${list}`, { count: total(counts) })), links);

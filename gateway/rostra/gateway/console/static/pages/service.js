@@ -34,7 +34,11 @@ export default {
     return [
       h("span", null, page.route.names.service),
       " ",
-      all > 0 && badge(hides(page.data) && state === "passing" ? "unknown" : state, summary),
+      all > 0 &&
+      badge(
+        (page.isUnsure || hides(page.data)) && state === "passing" ? "unknown" : state,
+        page.isUnsure ? t("live.last_known", { text: summary }) : summary,
+      ),
       counts.maintenance > 0 && h("span", { class: "state maintenance" }, ` · ${t("state.in_maintenance", { count: counts.maintenance })}`),
     ];
   },
@@ -71,7 +75,7 @@ const COLUMNS = [
   { title: t("service.instance"), class: "name", cell: (row) => h("a", { href: toInstance(row) }, row.id) },
   { title: t("service.address"), class: "medium", cell: hostPort },
   { title: t("service.node"), class: "short", named: true, cell: (row) => h("a", { href: toNode(row.node) }, row.node) },
-  { title: t("services.since"), class: "number", cell: (row) => since(row.since_ms) },
+  { title: t("services.since"), class: "number", named: true, cell: (row) => since(row.since_ms) },
   { title: t("service.in_dns"), class: "why", narrow: "under", named: true, cell: inDns },
 ];
 
@@ -133,7 +137,7 @@ function notFound(page, service) {
     "div",
     { class: "empty" },
     h("p", null, nothingIn(page.data, t("service.none", { service })), " ", last && [t("service.last_seen"), " ", ago(last.time_ms), "."]),
-    agent.acl ? h("p", null, t("service.maybe_refused")) : null,
+    agent.acl && !hides(page.data) ? h("p", null, t("service.maybe_refused")) : null,
     similar.map((/** @type {any} */ hit) => h("p", null, mark(hit.state), " ", h("a", { href: toHit(hit) }, hit.name))),
     h("p", null, h("a", { href: to("services") }, t("service.all"))),
   );

@@ -51,7 +51,7 @@ const COLUMNS = [
       { state, instances },
     ) => [`${number(usable(instances))} / ${number(total(instances))}`, alsoInMaintenance(state, instances.maintenance)],
   },
-  { title: t("services.since"), class: "number", cell: (row) => since(row.since_ms) },
+  { title: t("services.since"), class: "number", named: true, cell: (row) => since(row.since_ms) },
   { title: t("services.reason"), class: "why", narrow: "under", cell: reasonCell },
   { title: t("services.tags"), class: "medium", narrow: false, cell: tags },
 ];

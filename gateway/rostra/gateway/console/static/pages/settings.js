@@ -79,7 +79,7 @@ function tokenField(page) {
   return row(t("settings.token"), [
     tokenStatus(page),
     h("div", { class: "actions" }, needsLogin(page) && loginButtons(page)),
-    tokenForm(() => page.forget(), forget),
+    tokenForm(page, forget),
   ]);
 }
 

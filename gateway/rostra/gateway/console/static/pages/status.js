@@ -2,6 +2,7 @@
 // not, what to do.
 
 import { h } from "../dom.js";
+import { asUnknown } from "../health.js";
 import { badge, copy, curl, loadStatus, mark, PROCESS_MARKS, STATUS, table, withoutToken } from "../parts.js";
 import { agent } from "../server.js";
 import { verdictTable } from "../verdicts.js";
@@ -17,7 +18,7 @@ export default {
     return [
       response.hidden.length > 0 && withoutToken(),
       h("p", { class: "verdict" }, mark(state), " ", t(`status.says_${state}`, { node: agent.node, dc: agent.datacenter })),
-      verdictTable(response.verdicts, t("nav.status")),
+      verdictTable(failure ? response.verdicts.map(asUnknown) : response.verdicts, t("nav.status")),
       response.services.length > 0 && [
         h("h2", null, t("status.services")),
         table(columns(response.services), response.services, (row) => row.name, { label: t("status.services") }),
