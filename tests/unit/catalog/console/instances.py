@@ -2,6 +2,7 @@
 
 import asyncio
 
+from rostra.catalog.console.overview import Overview, Problems
 from rostra.catalog.console.row_cache import HealthRows
 from rostra.catalog.console.rows import NodeRow, ServiceRow
 from rostra.catalog.console.transitions import Transitions
@@ -33,3 +34,12 @@ class Fleet(Book):
 
     def node_row(self, name: str) -> NodeRow:
         return next(row for row in asyncio.run(self.rows.nodes()) if row.node.name == name)
+
+
+def overview(fleet: Fleet) -> Overview:
+    problems = Problems()
+    for row in asyncio.run(fleet.rows.services()):
+        problems.add_service(row)
+    for node in asyncio.run(fleet.rows.nodes()):
+        problems.add_node(node)
+    return problems.overview(fleet.state.store, fleet.rows.services_on)

@@ -8,8 +8,7 @@ from rostra.catalog.console.impact import Impact, impact_of
 from rostra.catalog.console.scans import instances
 from rostra.common.access.caller import unrestricted
 
-from .instances import CRITICAL, WARNING, Fleet
-from .test_console_overview import overview
+from .instances import CRITICAL, WARNING, Fleet, overview
 
 
 def impact(fleet: Fleet, node: str) -> list[Impact]:

@@ -3,23 +3,14 @@
 import asyncio
 
 from rostra.catalog.console.messages import problem_to_proto
-from rostra.catalog.console.overview import GONE_MS, MAX_NAMES, MAX_PROBLEMS, Overview, Problems, gone_services, healthy_since_ms
+from rostra.catalog.console.overview import GONE_MS, MAX_NAMES, MAX_PROBLEMS, Overview, gone_services, healthy_since_ms
 from rostra.catalog.store.health_summary import State
 from rostra.common.access.caller import unrestricted
 from rostra.common.model.catalog import HealthStatus
 
-from .instances import Fleet
+from .instances import Fleet, overview
 
 PASSING, WARNING, CRITICAL = HealthStatus
-
-
-def overview(fleet: Fleet) -> Overview:
-    problems = Problems()
-    for service in asyncio.run(fleet.rows.services()):
-        problems.add_service(service)
-    for node in asyncio.run(fleet.rows.nodes()):
-        problems.add_node(node)
-    return problems.overview(fleet.state.store, fleet.rows.services_on)
 
 
 def names(found: Overview) -> list[str]:
