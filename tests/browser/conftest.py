@@ -86,6 +86,14 @@ def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]:
 
 
 @pytest.fixture
+def timed_visitor(browser: Browser, agent: Deployment) -> Iterator[Visitor]:
+    """A visitor whose ``page.clock`` a test may control. A clock belongs to a context, so it must not be that of ``tabs``."""
+    with browser.new_context(locale="en-GB", timezone_id="UTC") as context, visiting(context, agent.http_address) as found:
+        context.set_default_timeout(stretched(SOON_S) * 1000)
+        yield found
+
+
+@pytest.fixture
 def visitor(tabs: BrowserContext, agent: Deployment) -> Iterator[Visitor]:
     with visiting(tabs, agent.http_address) as found:
         yield found

@@ -101,7 +101,9 @@ def test_an_open_page_is_cleared_if_its_token_is_deleted(
     expect(main.locator(content)).to_have_count(0)
 
 
-def test_an_edit_can_still_be_copied_if_its_token_is_deleted(visitor: Visitor, agent: Deployment, shop: dict[str, str]) -> None:
+def test_an_edit_can_still_be_copied_if_its_token_is_deleted(timed_visitor: Visitor, agent: Deployment, shop: dict[str, str]) -> None:
+    visitor = timed_visitor
+    visitor.allow(REFUSED)
     visitor.page.clock.install()
     main = use_first(visitor, shop["SecretID"], "dc1/kv/shop/size")
     visitor.click("Edit")

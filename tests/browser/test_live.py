@@ -106,12 +106,12 @@ def test_a_menu_item_says_that_the_agent_is_down_and_opens_when_it_is_back(tabs,
         expect(visitor.page.get_by_role("heading", level=1)).to_have_text("Keys", timeout=stretched(15) * 1000)
 
 
-def test_the_header_follows_a_change_that_the_page_shows(visitor, agent):
+def test_the_header_follows_a_change_that_the_page_shows(timed_visitor, agent):
     """The browser's clock advances by less than the header's polling interval."""
-    page, header, name = visitor.page, visitor.page.locator("header"), "lost"
+    page, header, name = timed_visitor.page, timed_visitor.page.locator("header"), "lost"
     page.clock.install(time=0)
-    page.clock.pause_at(1)
-    page.goto(f"{visitor.console}dc1/nodes")
+    page.clock.pause_at(3600)
+    page.goto(f"{timed_visitor.console}dc1/nodes")
 
     def draws(scope, text):
         return scope.evaluate("(element, text) => ($modules.$app.draw(), element.textContent.includes(text))", text)

@@ -36,7 +36,7 @@ def test_a_failed_check_is_shown_with_its_reason_and_in_the_stream(node: Deploym
             assert OPEN_STREAMS.format(1) in api.get("/v1/agent/metrics?format=prometheus").text
             found = events(response.iter_lines())
             name, services = next(found)
-            assert (name, [row["name"] for row in services["rows"] if row["state"] == "passing"]) == ("all", ["consul", "web"])
+            assert (name, [row["name"] for row in services["rows"] if row["state"] == "passing"]) == ("all", ["web", "consul"])
             api.register("app-9", "127.0.0.9", Check=CRITICAL)
             name, change = next(found)
             assert (name, change["set"]["web"]["state"], change["set"]["web"]["reason"]) == ("change", "critical", "timeout")
