@@ -29,6 +29,7 @@ def events(lines: Iterator[str]) -> Iterator[tuple[str, Any]]:
 def test_a_failed_check_is_shown_with_its_reason_and_in_the_stream(node: Deployment) -> None:
     api = node.api
     api.register("app-9", "127.0.0.9", Service={"ID": "web-1", "Service": "web", "Port": 8080, "Tags": ["<eu>"]})
+    api.register("app-8", "127.0.0.8", Service={"Service": "newer"})
     try:
         with httpx.stream("GET", f"http://{api.address}/v1/console/watch?list=services", timeout=30, **PLAIN) as response:
             assert response.headers["content-type"] == "text/event-stream"
@@ -36,11 +37,11 @@ def test_a_failed_check_is_shown_with_its_reason_and_in_the_stream(node: Deploym
             assert OPEN_STREAMS.format(1) in api.get("/v1/agent/metrics?format=prometheus").text
             found = events(response.iter_lines())
             name, services = next(found)
-            assert (name, [row["name"] for row in services["rows"] if row["state"] == "passing"]) == ("all", ["web", "consul"])
+            assert (name, [row["name"] for row in services["rows"] if row["state"] == "passing"]) == ("all", ["newer", "web", "consul"])
             api.register("app-9", "127.0.0.9", Check=CRITICAL)
             name, change = next(found)
             assert (name, change["set"]["web"]["state"], change["set"]["web"]["reason"]) == ("change", "critical", "timeout")
-            assert change["order"] == ["web", "consul"], "the worst first"
+            assert change["order"] == ["web", "newer", "consul"], "the worst first"
         eventually(lambda: OPEN_STREAMS.format(0) in api.get("/v1/agent/metrics?format=prometheus").text, 10, "the stream has ended")
         (row,) = api.get("/v1/console/instances?service=web").json()["rows"]
         assert (row["node"], row["port"], row["tags"], row["state"]) == ("app-9", 8080, ["<eu>"], "critical")
@@ -57,6 +58,7 @@ def test_a_failed_check_is_shown_with_its_reason_and_in_the_stream(node: Deploym
         assert api.get("/v1/console/impact?node=app-9").json()["services"] == [{"service": "web", "usable": 0, "left": 0, "lost": 0}]
     finally:
         api.deregister("app-9")
+        api.deregister("app-8")
 
 
 def test_a_locked_key_names_its_holder(node: Deployment) -> None:
