@@ -1281,6 +1281,7 @@ class GetServiceHistoryResponse(_message.Message):
     NOW_MS_FIELD_NUMBER: _builtins.int
     REACHES_MS_FIELD_NUMBER: _builtins.int
     STEPS_FIELD_NUMBER: _builtins.int
+    LEADERLESS_FIELD_NUMBER: _builtins.int
     now_ms: _builtins.int
     """The time of the responding server, in milliseconds since 1970."""
     reaches_ms: _builtins.int
@@ -1293,6 +1294,12 @@ class GetServiceHistoryResponse(_message.Message):
     def steps(self) -> _containers.RepeatedCompositeFieldContainer[Global___HistoryStep]:
         """The states in order of time. Each is valid until the next one. Of many changes in a short time, the worst state is kept; at most 240."""
 
+    @_builtins.property
+    def leaderless(self) -> _containers.RepeatedCompositeFieldContainer[Global___Period]:
+        """The periods in which the cluster may have had no leader, in order of time. No change of health could be recorded then, so the state is
+        unknown, whatever the steps say. Elections of less than 5 s are omitted. Without a known leader, the last period ends at now_ms.
+        """
+
     def __init__(
         self,
         *,
@@ -1300,14 +1307,41 @@ class GetServiceHistoryResponse(_message.Message):
         now_ms: _builtins.int = ...,
         reaches_ms: _builtins.int = ...,
         steps: _abc.Iterable[Global___HistoryStep] | None = ...,
+        leaderless: _abc.Iterable[Global___Period] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "now_ms", b"now_ms", "reaches_ms", b"reaches_ms", "steps", b"steps"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["leaderless", b"leaderless", "meta", b"meta", "now_ms", b"now_ms", "reaches_ms", b"reaches_ms", "steps", b"steps"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___GetServiceHistoryResponse: _TypeAlias = GetServiceHistoryResponse  # noqa: Y015
+
+@_typing.final
+class Period(_message.Message):
+    """Period is a range of time."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FROM_MS_FIELD_NUMBER: _builtins.int
+    UNTIL_MS_FIELD_NUMBER: _builtins.int
+    from_ms: _builtins.int
+    """Its start, in milliseconds since 1970."""
+    until_ms: _builtins.int
+    """Its end, in milliseconds since 1970."""
+    def __init__(
+        self,
+        *,
+        from_ms: _builtins.int = ...,
+        until_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["from_ms", b"from_ms", "until_ms", b"until_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Period: _TypeAlias = Period  # noqa: Y015
 
 @_typing.final
 class HistoryStep(_message.Message):
@@ -1346,8 +1380,14 @@ class GetNodeImpactRequest(_message.Message):
     HEADER_FIELD_NUMBER: _builtins.int
     READ_FIELD_NUMBER: _builtins.int
     NODE_FIELD_NUMBER: _builtins.int
+    SERVICE_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     """Node name."""
+    service: _builtins.str
+    """Only the loss of the node's instances of this service; empty: of any service."""
+    id: _builtins.str
+    """Only the loss of the instance with this service ID; empty: of any instance."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, trace."""
@@ -1362,10 +1402,12 @@ class GetNodeImpactRequest(_message.Message):
         header: _common_pb2.RequestHeader | None = ...,
         read: _common_pb2.ReadOptions | None = ...,
         node: _builtins.str = ...,
+        service: _builtins.str = ...,
+        id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "read", b"read"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "node", b"node", "read", b"read"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "id", b"id", "node", b"node", "read", b"read", "service", b"service"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1379,6 +1421,9 @@ class GetNodeImpactResponse(_message.Message):
 
     META_FIELD_NUMBER: _builtins.int
     SERVICES_FIELD_NUMBER: _builtins.int
+    FAILED_FIELD_NUMBER: _builtins.int
+    failed: _builtins.bool
+    """Whether gossip lost the node. Older servers never set this field, nor ServiceImpact.lost."""
     @_builtins.property
     def meta(self) -> _common_pb2.ReadMeta:
         """Index and consistency metadata."""
@@ -1392,10 +1437,11 @@ class GetNodeImpactResponse(_message.Message):
         *,
         meta: _common_pb2.ReadMeta | None = ...,
         services: _abc.Iterable[Global___ServiceImpact] | None = ...,
+        failed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "services", b"services"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failed", b"failed", "meta", b"meta", "services", b"services"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1410,22 +1456,26 @@ class ServiceImpact(_message.Message):
     SERVICE_FIELD_NUMBER: _builtins.int
     USABLE_FIELD_NUMBER: _builtins.int
     LEFT_FIELD_NUMBER: _builtins.int
+    LOST_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     """Service name."""
     usable: _builtins.int
     """Usable instances now."""
     left: _builtins.int
     """Usable instances without the node."""
+    lost: _builtins.int
+    """Instances on the node that were usable until one of the node's own checks became critical."""
     def __init__(
         self,
         *,
         service: _builtins.str = ...,
         usable: _builtins.int = ...,
         left: _builtins.int = ...,
+        lost: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["left", b"left", "service", b"service", "usable", b"usable"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["left", b"left", "lost", b"lost", "service", b"service", "usable", b"usable"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
