@@ -211,7 +211,7 @@ def test_connections_to_names_are_opened_in_one_place() -> None:
     """The standard library waits for a silent address until the time is over. The listed modules give it only IP addresses."""
     ways = {"open_connection", "create_connection", "HTTPConnection", "HTTPSConnection", "urlopen"}
     found = {named(path) for path in MODULES if ways & {function.rpartition(".")[2] for function in calls(path)}}
-    allowed = ("connecting/streams", "local/checks/dialing", "gossip/driver", "testing/faults", "testing/requests")
+    allowed = ("connecting/streams", "local/checks/dialing", "gossip/driver", "dns/recursor", "testing/faults", "testing/requests")
     assert found <= {f"services/rostra/{module}.py" for module in allowed}
 
 

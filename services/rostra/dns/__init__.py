@@ -12,6 +12,7 @@ The modules, in the order in which a query passes through them:
 ``shares``         limits the queries that wait for one recursor, one datacenter or prepared queries
 ``query_runner``   executes prepared queries
 ``recursion``      interface to ``recursor``, which forwards names outside of our domains
+``recursor_responses``  reads what a recursor returns
 ``distances``      keeps the distances to other nodes up to date
 ``explainer``      reads the views in order to explain why answers contain an instance or not
 ``lookups``        parses and resolves a name for ``rostra explain``

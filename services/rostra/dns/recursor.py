@@ -11,44 +11,34 @@ import asyncio
 import contextlib
 import random
 import socket
-import time
 from ipaddress import ip_address, ip_network
 from typing import Any, Final
 
 import dns.asyncbackend
 import dns.asyncquery
 import dns.exception
-import dns.flags
 import dns.inet
 import dns.message
 import dns.name
 import dns.rcode
 import dns.rdatatype
-import dns.rrset
-from dns.rdtypes.IN.SRV import SRV
 
 from rostra.common.model.addresses import host_port
 from rostra.dns.core.answer import Answer, ErrorCode, ExtendedError
 from rostra.dns.core.core import OutsideName
-from rostra.dns.core.records import Record
 from rostra.dns.core.settings import DnsSettings
-from rostra.dns.core.wire import AD, CD, UDP_SIZE, Rcode, pack_name
+from rostra.dns.core.wire import AD, CD, TC, TCP_SIZE, UDP_SIZE, Rcode
+from rostra.dns.recursor_responses import Response, read_response
 from rostra.dns.shares import Shares
 from rostra.errors import Busy, ConfigError
 
 DNS_PORT: Final = 53
 _PAYLOAD: Final = 1232
 _MAX_CLIENTS: Final = 4096
-_NO_EDNS: Final = (dns.rcode.FORMERR, dns.rcode.NOTIMP, dns.rcode.BADVERS)
+_FINAL: Final = (Rcode.NOERROR, Rcode.NXDOMAIN, Rcode.YXDOMAIN)
+"""The response codes that are about the name. After any other, the next recursor may do better."""
+_NO_EDNS: Final = (Rcode.FORMERR, Rcode.NOTIMP, Rcode.BADVERS)
 _WITHOUT_EDNS_S: Final = 300.0
-_COMPRESSIBLE: Final = {
-    dns.rdatatype.CNAME: (0, ("target",)),
-    dns.rdatatype.NS: (0, ("target",)),
-    dns.rdatatype.PTR: (0, ("target",)),
-    dns.rdatatype.MX: (2, ("exchange",)),
-    dns.rdatatype.SOA: (0, ("mname", "rname")),
-}
-"""The offset and the fields of the names in a record's data. Newer types must not be compressed (RFC 3597 section 4)."""
 
 type Server = tuple[str, int]
 
@@ -79,30 +69,33 @@ class Recursor:
     async def complete(self, outside: OutsideName, shares: Shares) -> Answer:
         """Returns the records that are already known, then the answer of the first recursor that responds. A negative answer counts too.
         Skips a recursor that already holds its share of the slots for waiting queries (``shares``)."""
+        reason = "no recursor responded"
         for server in self._shuffled():
             with (
                 contextlib.suppress(Busy, dns.exception.DNSException, OSError, EOFError),
                 shares.waiting_for(f"recursor {host_port(*server)}", self._settings.max_pending),
             ):
                 response = await self._query_server(server, outside)
-                if response.rcode() in (dns.rcode.NOERROR, dns.rcode.NXDOMAIN):
+                if response.rcode in _FINAL:
                     return _merged(outside, response)
-        return _failed(outside, "no recursor responded")
+                reason = f"a recursor returned {dns.rcode.to_text(dns.rcode.Rcode.make(response.rcode))}"
+        return Answer(Rcode.SERVFAIL, authoritative=False, error=ExtendedError(ErrorCode.NO_REACHABLE_AUTHORITY, reason))
 
-    async def _query_server(self, server: Server, outside: OutsideName) -> dns.message.Message:
+    async def _query_server(self, server: Server, outside: OutsideName) -> Response:
         """Returns the response of ``server``. After a truncated response, the query is retried over TCP, unless the client accepts no more
         than ``UDP_SIZE``. If that fails, the truncated response with TC is returned."""
         query, response = await self._query_over_udp(server, outside)
-        if response.flags & dns.flags.TC and outside.size > UDP_SIZE:
-            host, port = server
+        if response.flags & TC and outside.size > UDP_SIZE:
             with contextlib.suppress(dns.exception.DNSException, OSError, EOFError):
-                return await dns.asyncquery.tcp(query, host, self._settings.recursor_timeout_s, port)
+                async with asyncio.timeout(self._settings.recursor_timeout_s):
+                    return await _exchange_over_tcp(query, server)
         return response
 
-    async def _query_over_udp(self, server: Server, outside: OutsideName) -> tuple[dns.message.Message, dns.message.Message]:
-        """Returns the query that ``server`` understood, and its response. Raises ``Timeout``.
+    async def _query_over_udp(self, server: Server, outside: OutsideName) -> tuple[dns.message.Message, Response]:
+        """Returns the query that ``server`` understood, and its response. Raises ``TimeoutError``.
 
         If the server refuses EDNS, or does not respond for half of the time, the query is sent again without EDNS (RFC 6891 section 6.2.2).
+        The server lacks EDNS only if that query succeeds, and neither response has an OPT record (section 7).
         """
         clock = asyncio.get_running_loop().time
         deadline = clock() + self._settings.recursor_timeout_s
@@ -111,16 +104,17 @@ class Recursor:
         family = dns.inet.af_for_address(server[0])
         # Only a connected socket learns that the port is closed.
         async with await backend.make_socket(family, socket.SOCK_DGRAM, destination=server) as udp:  # type: ignore[no-untyped-call]
-            tries_edns = self._tries_edns(server, outside, clock())
-            if tries_edns:
+            may_lack_edns = self._tries_edns(server, outside, clock())
+            if may_lack_edns:
                 query = _query(outside, size=min(outside.size, _PAYLOAD))
                 query.id = plain.id  # a late response to this query is then valid for the plain one too
-                with contextlib.suppress(dns.exception.Timeout):
-                    response = await _exchange(query, (deadline - clock()) / 2, udp)
-                    if response.rcode() not in _NO_EDNS:
+                with contextlib.suppress(TimeoutError):
+                    response = await _exchange(query, (clock() + deadline) / 2, udp)
+                    if response.rcode not in _NO_EDNS or (response.rcode == Rcode.NOTIMP and response.has_edns):
                         return query, response
-            response = await _exchange(plain, deadline - clock(), udp)
-        if tries_edns and response.edns < 0:
+                    may_lack_edns = not response.has_edns
+            response = await _exchange(plain, deadline, udp)
+        if may_lack_edns and not response.has_edns and response.rcode in _FINAL:
             self._without_edns[server] = clock() + _WITHOUT_EDNS_S
         return plain, response
 
@@ -154,51 +148,36 @@ def _query(outside: OutsideName, *, size: int) -> dns.message.Message:
     return query
 
 
-async def _exchange(query: dns.message.Message, timeout_s: float, udp: Any) -> dns.message.Message:
-    """Sends a query and returns the response, also if it is truncated. Ignores datagrams that are not the response. Raises ``Timeout``."""
-    response: dns.message.Message
-    await dns.asyncquery.send_udp(udp, query, destination=None)
-    try:
-        response, *_ = await dns.asyncquery.receive_udp(
-            udp, expiration=time.time() + timeout_s, ignore_errors=True, raise_on_truncation=True, query=query
-        )
-    except dns.message.Truncated as truncated:
-        response = truncated.message()  # type: ignore[no-untyped-call]
-    return response
+async def _exchange(query: dns.message.Message, deadline: float, udp: Any) -> Response:
+    """Sends a query and returns the response, also if it is truncated. Ignores datagrams that are not the response. Raises
+    ``TimeoutError``."""
+    async with asyncio.timeout_at(deadline):
+        await dns.asyncquery.send_udp(udp, query, destination=None)
+        while True:
+            datagram, _ = await udp.recvfrom(TCP_SIZE, None)
+            with contextlib.suppress(dns.exception.DNSException):
+                return read_response(datagram, query)
 
 
-def _failed(outside: OutsideName, text: str) -> Answer:
-    return Answer(Rcode.SERVFAIL, authoritative=False, error=ExtendedError(ErrorCode.NO_REACHABLE_AUTHORITY, text))
+async def _exchange_over_tcp(query: dns.message.Message, server: Server) -> Response:
+    reader, writer = await asyncio.open_connection(*server)
+    with contextlib.closing(writer):
+        writer.write(query.to_wire(prepend_length=True))
+        size = int.from_bytes(await reader.readexactly(2), "big")
+        return read_response(await reader.readexactly(size), query)
 
 
-def _merged(outside: OutsideName, response: dns.message.Message) -> Answer:
+def _merged(outside: OutsideName, response: Response) -> Answer:
     """Joins our CNAMEs, if there are any, and the recursor's sections. The answer is authoritative only if it starts with our records."""
     return Answer(
-        Rcode(response.rcode()),
+        Rcode(response.rcode),
         authoritative=bool(outside.answer.answer),
-        answer=outside.answer.answer + _records(response.answer),
-        authority=_records(response.authority),
-        additional=_records(response.additional),
-        is_truncated=bool(response.flags & dns.flags.TC),
-        is_authentic=bool(response.flags & dns.flags.AD) and not outside.answer.answer,
+        answer=outside.answer.answer + response.answer,
+        authority=response.authority,
+        additional=response.additional,
+        is_truncated=bool(response.flags & TC),
+        is_authentic=bool(response.flags & AD) and not outside.answer.answer,
     )
-
-
-def _records(section: list[dns.rrset.RRset]) -> tuple[Record, ...]:
-    return tuple(record for rrset in section for record in _rrset_records(rrset))
-
-
-def _rrset_records(rrset: dns.rrset.RRset) -> list[Record]:
-    owner = pack_name(tuple(rrset.name.labels[:-1]))
-    head = rrset.rdtype.to_bytes(2, "big") + rrset.rdclass.to_bytes(2, "big") + rrset.ttl.to_bytes(4, "big")
-    offset, fields = _COMPRESSIBLE.get(rrset.rdtype, (0, ()))
-    records = []
-    for rdata in rrset:
-        data = rdata.to_wire() or b""
-        target = rdata.target.to_wire() if isinstance(rdata, SRV) else b""
-        names = tuple(getattr(rdata, field).to_wire() for field in fields)
-        records.append(Record(owner, head + len(data).to_bytes(2, "big") + data, target or b"", names, offset))
-    return records
 
 
 def parse_server(text: str) -> Server:

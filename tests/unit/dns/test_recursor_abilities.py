@@ -29,6 +29,8 @@ class Upstream(asyncio.DatagramProtocol):
 
     lacks_edns: bool = False
     refuses_edns: dns.rcode.Rcode | None = None
+    refuses_any: dns.rcode.Rcode | None = None
+    refuses_with_opt: bool = True
     asked: list[dns.message.Message] = field(default_factory=list)
     address: str = ""
 
@@ -41,6 +43,11 @@ class Upstream(asyncio.DatagramProtocol):
                 return None
             response.use_edns(False)
             response.set_rcode(self.refuses_edns)
+            return response.to_wire()
+        if query.question[0].rdtype == dns.rdatatype.ANY and self.refuses_any is not None:
+            response.set_rcode(self.refuses_any)
+            if not self.refuses_with_opt:
+                response.use_edns(False)
             return response.to_wire()
         name = query.question[0].name
         count = 100 if name.to_text().startswith("many") else 1
@@ -131,6 +138,19 @@ async def test_a_recursor_without_edns_is_asked_without(start: Start, rcode: dns
             assert response.edns == 0
     # The second question knows of the first; one for signatures tries again.
     assert [query.edns for query in upstream.asked] == [0, -1, -1, 0, -1]
+
+
+@pytest.mark.parametrize("rcode", [dns.rcode.NOTIMP, dns.rcode.FORMERR], ids=dns.rcode.to_text)
+@pytest.mark.parametrize("with_opt", [True, False])
+async def test_a_refused_query_does_not_turn_edns_off(start: Start, rcode: dns.rcode.Rcode, with_opt: bool) -> None:
+    """RFC 6891 section 7."""
+    async with running_upstream(Upstream(refuses_any=rcode, refuses_with_opt=with_opt), tcp=False) as upstream:
+        running = await start(Catalog(), recursors=(upstream.address,))
+        refused = await dns.asyncquery.udp(dns.message.make_query("example.org", "ANY", use_edns=0), HOST, 30.0, running.port)
+        await ask(running, "www.example.org")
+    assert upstream.asked[-1].edns == 0
+    assert refused.rcode() == dns.rcode.SERVFAIL
+    assert [option.text for option in refused.options] == [f"a recursor returned {dns.rcode.to_text(rcode)}"]
 
 
 @pytest.mark.parametrize("tcp", [False, True])

@@ -1,7 +1,7 @@
 """A fake upstream resolver."""
 
 import asyncio
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
 from contextlib import asynccontextmanager
 
 import dns.flags
@@ -21,6 +21,8 @@ class Resolver(asyncio.DatagramProtocol):
         self.address = ""
         self.records: list[dns.rrset.RRset] = []
         """If set, the answer to every query."""
+        self.rewrite: Callable[[bytes], bytes] = bytes
+        """Changes each response before it is sent."""
         self.sent = b""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -40,7 +42,7 @@ class Resolver(asyncio.DatagramProtocol):
             response.answer = [dns.rrset.from_text(name, 60, "IN", "A", "192.0.2.7")]
         else:
             response.set_rcode(dns.rcode.NXDOMAIN)
-        self.sent = response.to_wire(max_size=65535)
+        self.sent = self.rewrite(response.to_wire(max_size=65535))
         self._transport.sendto(self.sent, client)
 
 

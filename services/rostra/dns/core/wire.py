@@ -1,7 +1,11 @@
 """DNS messages as bytes: constants, names, and the parser for questions (RFC 1035 section 4, RFC 6891, RFC 7871).
 
-dnslib packs records (``rostra.dns.core.records``). Queries have a dedicated parser, since a server reads nothing else. Every malformed
-case is handled in this module, and no compression pointer is ever followed. dnslib would take 20 µs for a question.
+No library parses a query or packs a response. dnslib would take 20 µs for a question, and a library's message packs each record again for
+each response, whereas ``records`` packs it once and ``message`` only joins the bytes. Every malformed query is handled in this module, and
+no compression pointer is ever followed.
+
+dnslib packs only the data of the SOA record. It also serves the debug log, gRPC's ``Query`` by name and ``rostra explain``. dnspython is
+loaded only with recursors: it builds and sends their queries, and decompresses the names in their responses.
 """
 
 import enum
@@ -73,6 +77,7 @@ class Rcode(enum.IntEnum):
     NXDOMAIN = 3
     NOTIMP = 4
     REFUSED = 5
+    YXDOMAIN = 6
     BADVERS = 16
 
 
