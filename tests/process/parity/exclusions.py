@@ -118,7 +118,7 @@ NOT_SENT: Final = {
         "RequestHeader.secondary",
         "ConsensusServiceGetStatusRequest.ticket_for",
         "ListKeyValuesRequest.packed_layout",
-        "ExecuteQueryRequest.forwarded",
+        *_fields("ExecuteQueryRequest", "forwarded allow_parent"),
         *_fields("GetKeysRequest", "tokens prefixes"),
     ),
     **_because(
@@ -167,6 +167,7 @@ NOT_COMPARED: Final = {
         "the result of a field in NOT_SENT, or of a batch",
         *_fields("KeyResult", "refusal ask_alone listed"),
         "GetKeysResponse.by_own_tokens",
+        "ExecuteQueryResponse.is_parent",
         "ListKeyValuesResponse.packed_records",
         *_fields("QueryResponse", "code answers authorities additionals truncated"),
     ),
