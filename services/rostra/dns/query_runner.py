@@ -68,7 +68,7 @@ class QueryRunner:
             with acting_for(self._token()):
                 async with asyncio.timeout(TIMEOUT_S):
                     result = await self._queries.of(datacenter).execute(
-                        query, options, source=origin, without_outputs=True, timeout_s=EXECUTION_S
+                        query, options, source=origin, without_outputs=True, allow_parent=True, timeout_s=EXECUTION_S
                     )
         except NotFound, BadRequest:  # the catalog refuses names that no query can have, and the ID of a template
             return None
@@ -76,4 +76,4 @@ class QueryRunner:
             raise Timeout("the prepared query timed out") from None
         found = result.value
         ttl_s = parse_duration(found.dns_ttl) if found.dns_ttl else None
-        return PreparedQueryResult(found.service, found.datacenter, found.instances, ttl_s, found.sorted)
+        return PreparedQueryResult(found.service, found.datacenter, found.instances, ttl_s, found.sorted, found.is_parent)

@@ -46,7 +46,7 @@ class Queries:
         return SimpleNamespace(execute=partial(self._execute, datacenter))
 
     async def _execute(
-        self, datacenter: str, query: str, options: Any, *, source: QuerySource, without_outputs: bool, timeout_s: float
+        self, datacenter: str, query: str, options: Any, *, source: QuerySource, without_outputs: bool, **_: object
     ) -> Result[QueryResult]:
         assert without_outputs, "error pages as outputs would make the answer too large"
         await self.answers.wait()

@@ -92,6 +92,8 @@ class QueryServicer(Servicer, queries_pb2_grpc.QueryServiceServicer):
         await self._reads.wait(consistency, timeout_s(request.header))
         # A datacenter that fails over to this one sends the whole query instead of its name.
         is_forwarded = request.HasField("forwarded")
+        if request.allow_parent and not is_forwarded and self._state.store.queries.is_only_parent(request.query):
+            return queries_pb2.ExecuteQueryResponse(is_parent=True, meta=self._reads.meta(RESPONSE_INDEX, consistency))
         query = query_from_proto(request.forwarded) if is_forwarded else self._select(request.query)
         # another cluster that reads this one (a link) has only the link's policies, and must not reach a third cluster
         if LINK.get() is not None:

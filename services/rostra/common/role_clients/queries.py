@@ -29,7 +29,7 @@ class QueryResult(Struct, frozen=True):
     """The instances that a prepared query found.
 
     ``datacenter`` is the last one that responded, and ``failovers`` is the number of other datacenters that were tried. If ``sorted``, the
-    nearest instances come first; otherwise their order is random.
+    nearest instances come first; otherwise their order is random. ``is_parent`` is explained in ``QueryClient.execute``.
     """
 
     service: str
@@ -38,6 +38,7 @@ class QueryResult(Struct, frozen=True):
     datacenter: str
     failovers: int
     sorted: bool = False
+    is_parent: bool = False
 
 
 class QueryClient(ServerClient):
@@ -80,10 +81,12 @@ class QueryClient(ServerClient):
         near: str = "",
         source: QuerySource = QuerySource(),  # noqa: B008 (frozen)
         without_outputs: bool = False,
+        allow_parent: bool = False,
         timeout_s: float = 0.0,
     ) -> Result[QueryResult]:
         """Executes the query with this ID or name, and returns at most ``limit`` instances, or all if it is 0. ``near`` overrides the
-        query's own setting. Raises ``NotFound`` for an unknown query."""
+        query's own setting. Raises ``NotFound`` for an unknown query. With ``allow_parent``, the name ``b`` instead gives an empty
+        result with ``is_parent`` if there is a query ``a.b``."""
         request = queries_pb2.ExecuteQueryRequest(
             options=options_to_proto(options),
             query=query,
@@ -92,11 +95,14 @@ class QueryClient(ServerClient):
             agent=source.agent,
             client=source.address,
             without_check_outputs=without_outputs,
+            allow_parent=allow_parent,
         )
         # The timeout in the header also bounds failover to other datacenters, so it must not shrink with a short hold time.
         response = await self._call("ExecuteQuery", request, timeout_s=timeout_s or call_limit_s(self._servers.hold_s))
         instances = [instance_from_proto(instance) async for instance in in_slices(response.instances)]
-        found = QueryResult(response.service, instances, response.dns_ttl, response.datacenter, response.failovers, response.sorted)
+        found = QueryResult(
+            response.service, instances, response.dns_ttl, response.datacenter, response.failovers, response.sorted, response.is_parent
+        )
         return result_from(found, response.meta)
 
     async def explain(self, query: str, options: ReadOptions = DEFAULT) -> Result[PreparedQuery]:

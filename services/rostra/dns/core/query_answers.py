@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from rostra.common.model.topics import Entry
 from rostra.dns.core.answer import Answer, Question
 from rostra.dns.core.choices import Distance
-from rostra.dns.core.common_answers import no_data, no_name
+from rostra.dns.core.common_answers import empty_name, no_data, no_name
 from rostra.dns.core.query_results import MissingQuery, PreparedQueryResult
 from rostra.dns.core.service_answers import answer_selection, selection_of
 from rostra.dns.core.zone import ExclusionReason, InstanceRecords
@@ -22,6 +22,8 @@ def answer_query(question: Question, query: str) -> Answer:
     found = question.query_results[query]
     if found is None:
         return replace(no_name(question, "no such prepared query"), is_cacheable=False)
+    if found.is_parent:
+        return replace(empty_name(question), is_cacheable=False)
     if not found.instances:
         deny = no_name if question.settings.compat.all_critical_nxdomain else no_data
         return replace(deny(question, "the query found no healthy instance"), is_cacheable=False)

@@ -20,6 +20,8 @@ class PreparedQueryResult:
     instances: Sequence[ServiceInstance]
     ttl_s: float | None = None
     is_sorted: bool = False
+    is_parent: bool = False
+    """Whether there is no such query, but one whose name is under this name."""
     cache: dict[object, Any] = field(default_factory=dict, compare=False)
 
 
