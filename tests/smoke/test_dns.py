@@ -3,9 +3,11 @@
 import socket
 import subprocess
 from collections.abc import Iterator
+from ipaddress import ip_address
 
 import dns.flags
 import dns.message
+import dns.rcode
 import dns.rdatatype
 import pytest
 
@@ -112,3 +114,30 @@ def test_dig_reads_the_answers(node: Deployment, transport: str) -> None:
     assert "status: NXDOMAIN" in missing
     assert "SOA\tns.consul." in missing
     assert ";; Warning" not in missing
+
+
+def test_a_node_is_found_by_its_id_and_a_service_by_its_second_address(node: Deployment) -> None:
+    node_id = "5d1a7c3e-0b2f-4c6d-9e8a-1f2b3c4d5e6f"
+    service = {"Service": "dual", "Address": "127.0.0.24", "TaggedAddresses": {"lan_ipv6": {"Address": "fd00::24"}}}
+    node.api.register("by-id", "127.0.0.23", ID=node_id, Service=service)
+    try:
+        eventually(lambda: node.dns.addresses(f"{node_id}.node.consul") == ["127.0.0.23"], 5.0, "the ID resolves")
+        reverse = ip_address("fd00::24").reverse_pointer
+        eventually(lambda: node.dns.addresses(reverse, "PTR") == ["dual.service.dc1.consul."], 5.0, "the address has a name")
+    finally:
+        node.api.deregister("by-id")
+    eventually(lambda: node.dns.code(f"{node_id}.node.consul") == "NXDOMAIN", 5.0, "the ID is gone")
+
+
+def test_the_parent_of_a_prepared_query_exists_as_long_as_the_query(node: Deployment) -> None:
+    """RFC 8020."""
+    created = node.api.ask("POST", "/v1/query", {"Name": "p.Q.r", "Service": {"Service": "consul"}}).raise_for_status().json()
+    try:
+        assert node.dns.addresses("p.q.r.query.consul")
+        for name, code in (("q.r", "NOERROR"), ("r", "NOERROR"), ("q", "NXDOMAIN"), ("x.r", "NXDOMAIN")):
+            response = node.dns.ask(f"{name}.query.consul")
+            assert (dns.rcode.to_text(response.rcode()), response.answer, len(response.authority)) == (code, [], 1)
+        assert node.api.ask("GET", "/v1/query/r/execute").status_code == 404
+    finally:
+        node.api.ask("DELETE", f"/v1/query/{created['ID']}").raise_for_status()
+    assert node.dns.code("r.query.consul") == "NXDOMAIN"

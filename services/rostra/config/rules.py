@@ -11,6 +11,7 @@ import re
 import uuid
 
 from rostra.common.files.shared_directory import own_directory
+from rostra.common.model.address_parsing import is_host_name
 from rostra.common.programs.look_ups import KEYS, LookUp, kubeconfig_of, require_extra
 from rostra.common.system import SOCKET_PATH_MAX
 from rostra.common.watches.plans import MESH_WATCH_TYPES, Plan, read_plan
@@ -71,15 +72,11 @@ def _check_node_name(name: str, origin: str, diagnostics: Diagnostics) -> None:
             origin, f"node_name: {shown(name)} is not a valid node name: must be 1 to {NODE_NAME_MAX} characters, without spaces or slashes"
         )
         return
-    faults = [fault for found, fault in ((len(name) > LABEL_MAX, f"is longer than {LABEL_MAX} characters"), ("." in name, "contains a dot"),
-                                         ("_" in name, "contains an underscore")) if found]  # fmt: skip
-    if not faults and not _LABEL.fullmatch(name.lower()):
-        faults = ["is not a valid DNS label (only letters, digits and inner dashes)"]
-    if faults:
+    if not is_host_name(name):
         diagnostics.warn(
             origin,
-            f"the node name {shown(name)} {' and '.join(faults)}: DNS lookups for it may fail, and NS responses omit it; "
-            "choose another name with -node",
+            f"the node name {shown(name)} is not a valid host name (labels of 1 to {LABEL_MAX} letters, digits and inner dashes): "
+            "DNS lookups for it may fail, and NS responses omit it; choose another name with -node",
         )
 
 

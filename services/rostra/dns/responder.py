@@ -275,7 +275,7 @@ class Responder:
         return self._fail(message, transport, _reason(NotReady(_TOO_FAST)), client)
 
     async def _with_remote_targets(self, answer: Answer, client: str) -> Answer:
-        """Adds the records of CNAME and SRV targets in other datacenters. An alias loop terminates, because each target counts the aliases
+        """Adds the records of CNAME and SRV targets in other datacenters. An alias loop terminates, because each target lists the aliases
         that led to it."""
 
         async def resolve(target: Target) -> Answer:

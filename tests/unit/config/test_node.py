@@ -82,18 +82,18 @@ def test_a_data_directory_whose_sockets_would_have_too_long_a_name_is_refused(pr
     )
 
 
-@pytest.mark.parametrize(
-    ("name", "fault"),
-    [("a.b", "contains a dot"), ("a_b", "contains an underscore"), ("a" * 64, "is longer than 63 characters"),
-     ("a!", "is not a valid DNS label (only letters, digits and inner dashes)"),
-     ("-a", "is not a valid DNS label (only letters, digits and inner dashes)"), ("a.b_c", "contains a dot and contains an underscore")],
-)  # fmt: skip
-def test_a_name_that_dns_has_trouble_with_is_warned_of(name: str, fault: str, loaded: Callable[..., Any]) -> None:
+@pytest.mark.parametrize("name", ["db1.corp.example", f"{'a' * 63}.example"])
+def test_a_fully_qualified_name_has_no_warning(name: str, loaded: Callable[..., Any]) -> None:
+    assert not loaded("-dev", f"-node={name}").warnings
+
+
+@pytest.mark.parametrize("name", ["a_b", "a" * 64, "a!", "-a", "a.b_c", "a..b", "a."])
+def test_a_name_that_dns_has_trouble_with_is_warned_of(name: str, loaded: Callable[..., Any]) -> None:
     for result in (loaded("-dev", f"-node={name}"), loaded("-dev", machine=Machine(name, ()))):
         (warning,) = result.warnings
         assert (
-            warning == f'-node: the node name "{name}" {fault}: DNS lookups for it may fail, and NS responses omit it; '
-            "choose another name with -node"
+            warning == f'-node: the node name "{name}" is not a valid host name (labels of 1 to 63 letters, digits and inner dashes): '
+            "DNS lookups for it may fail, and NS responses omit it; choose another name with -node"
         )
 
 

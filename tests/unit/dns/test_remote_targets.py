@@ -58,8 +58,8 @@ async def test_a_target_without_a_datacenter_belongs_to_the_agents_own(ask):
     assert await ask("gone.service") == ("NXDOMAIN", "no.service.far.consul.")
 
 
-async def test_a_loop_across_datacenters_ends(ask):
-    assert await ask("loop.service") == ("NOERROR", "loop.service.consul.")
+async def test_a_loop_across_datacenters_is_an_error(ask):
+    assert await ask("loop.service") == ("SERVFAIL", "loop.service.consul.")
 
 
 async def test_an_alias_follows_the_state_of_the_other_datacenter(ask, others):

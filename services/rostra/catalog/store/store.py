@@ -28,7 +28,7 @@ from rostra.catalog.store.tables import Key, Table
 from rostra.catalog.store.undo import Journal, Touched
 from rostra.catalog.store.untracked import untracked
 from rostra.catalog.store.virtual_index import VirtualIndex, needs_runner
-from rostra.common.model.address_parsing import canonical_address
+from rostra.common.model.address_parsing import lan_addresses
 from rostra.common.model.catalog import (
     CONSUL_SERVICE,
     LEADER_CHECKS,
@@ -278,7 +278,7 @@ class Store:
                 self.renamed.update((topic, session.id) for topic in topics)
             self.renamed.update((Topic(TopicKind.NODE, key), node_service_key(service.id)) for service in services)
             for service in services:
-                self._change_address((key, fold(service.id)), service.address, service.address)
+                self._change_addresses((key, fold(service.id)), service, service, is_renamed=True)
         if node is not None:
             untracked(node.meta)
             untracked(node.tagged_addresses)
@@ -314,9 +314,7 @@ class Store:
         self._change_name_use(old, service)
         if old is not None and service is not None and old.name != service.name:
             self._note_rename(key[0], self.checks_of(*key))
-        old_address, new_address = "" if old is None else old.address, "" if service is None else service.address
-        if old_address != new_address or (new_address and not keeps_name):
-            self._change_address(key, old_address, new_address)
+        self._change_addresses(key, old, service, is_renamed=not keeps_name)
         before, after = None if old is None else fold(old.name), None if service is None else fold(service.name)
         if not self._is_loading and (old is None or service is None or old.name != service.name):
             note_service(self.effects, self.faults, node, key, old, service)
@@ -439,13 +437,14 @@ class Store:
         if is_fault:
             note_check(self.effects, self.faults, node, owner, old, new, services)
 
-    def _change_address(self, key: Key, old: str, new: str) -> None:
-        """Moves an instance in the address index, and touches the topics of both addresses."""
-        before, after = old and canonical_address(old), new and canonical_address(new)
-        self.addresses.move(key, before or None, after or None)
-        for address in (before, after):
-            if address:
-                self._touch(Topic(TopicKind.ADDRESS, address), instance_key(*key))
+    def _change_addresses(self, key: Key, old: Service | None, new: Service | None, *, is_renamed: bool) -> None:
+        """Updates an instance in the address index. Touches the topics of the addresses that it gains or loses, or after a rename, of
+        all."""
+        before = lan_addresses(old) if old is not None and (old.address or old.tagged_addresses) else frozenset()
+        after = lan_addresses(new) if new is not None and (new.address or new.tagged_addresses) else frozenset()
+        for address in before | after if is_renamed else before ^ after:
+            self.addresses.move(key, address if address in before else None, address if address in after else None)
+            self._touch(Topic(TopicKind.ADDRESS, address), instance_key(*key))
 
     def _change_name_use(self, old: Service | None, new: Service | None) -> None:
         if old is not None and new is not None and old.name == new.name:

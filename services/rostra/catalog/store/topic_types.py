@@ -23,7 +23,7 @@ from rostra.catalog.store.sorted_records import end_of_prefix
 from rostra.catalog.store.store import Store, fold, without_coordinate
 from rostra.catalog.store.tables import Key
 from rostra.catalog.store.topic_indexes import TopicIndexes
-from rostra.common.model.address_parsing import canonical_address
+from rostra.common.model.address_parsing import lan_addresses
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance
 from rostra.common.model.keys import KeyValue, key_bytes, key_text
 from rostra.common.model.sessions import Session
@@ -242,7 +242,7 @@ def address_entries(store: Store, indexes: TopicIndexes, address: str) -> Iterat
 
 def _address_value(store: Store, address: str, key: str) -> Service | None:
     service = store.services.get(_table_key(key))
-    return Service(service.id, service.name) if service is not None and canonical_address(service.address) == address else None
+    return Service(service.id, service.name) if service is not None and address in lan_addresses(service) else None
 
 
 # --- key:KEY, keys:PREFIX, key names:PREFIX, sessions ---

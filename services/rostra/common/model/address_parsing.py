@@ -8,7 +8,7 @@ import re
 from ipaddress import IPv6Address, ip_address
 from typing import Final
 
-from rostra.common.model.catalog import ServiceInstance
+from rostra.common.model.catalog import Node, Service, ServiceInstance
 
 _MAX_PORT: Final = 65535
 _PLAIN: Final = re.compile(r"[0-9A-Za-z._-]*")
@@ -24,6 +24,24 @@ _GROUPS: Final = r"[1-9a-f][0-9a-f]{0,3}(?::(?:0:)?[1-9a-f][0-9a-f]{0,3})*"
 _CANONICAL: Final = re.compile(rf"[0-9.]*|{_GROUPS}|(?!(?:[^:]*:){{7}}){_GROUPS}::{_GROUPS}")
 """Matches the usual canonical addresses, and no other spelling of an IP address. Parsing each one would slow down a restore."""
 _IPV4: Final = re.compile(r"[0-9.]+")
+_HOST_LABEL: Final = re.compile(r"[0-9A-Za-z](?:[0-9A-Za-z-]{0,61}[0-9A-Za-z])?")
+_LAN_TAGS: Final = ("lan_ipv4", "lan_ipv6")
+
+
+def is_host_name(name: str) -> bool:
+    """Whether each label of ``name`` has 1 to 63 letters, digits and inner dashes (RFC 1123 section 2.1)."""
+    return all(map(_HOST_LABEL.fullmatch, name.split(".")))
+
+
+def lan_addresses(owner: Node | Service) -> set[str]:
+    """Returns the addresses by which a reverse lookup finds a node or service, in canonical spelling: its own, and its tagged LAN
+    addresses."""
+    found = {canonical_address(owner.address)}
+    for tag in _LAN_TAGS:
+        if (tagged := owner.tagged_addresses.get(tag)) is not None:
+            found.add(canonical_address(tagged if isinstance(tagged, str) else tagged.address))
+    found.discard("")
+    return found
 
 
 def canonical_address(text: str) -> str:

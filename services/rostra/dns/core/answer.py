@@ -46,8 +46,8 @@ class Target(Struct, frozen=True):
     qtype: int
     datacenter: str
     """The datacenter in the name, or else the agent's own, in lower case."""
-    aliases: int
-    """The number of CNAMEs that have led to the name; 0 for the target of an SRV record."""
+    aliases: tuple[tuple[bytes, ...], ...]
+    """The owners of the CNAMEs that have led to the name; none for the target of an SRV record."""
     ttl_of: bytes = b""
     """If set, the body of a record whose TTL is used for all records of the target."""
 

@@ -14,7 +14,7 @@ from typing import Final, assert_never
 
 from msgspec.structs import replace
 
-from rostra.dns.core.answer import Answer, Question, Target
+from rostra.dns.core.answer import Answer, ErrorCode, ExtendedError, Question, Target
 from rostra.dns.core.common_answers import empty_name, no_name
 from rostra.dns.core.infrastructure import answer_apex, answer_name_server, answer_outside
 from rostra.dns.core.names import AddressName, Apex, EmptyName, Form, NameServer, NodeName, QueryName, ServiceName, UnknownName, read_form
@@ -23,7 +23,7 @@ from rostra.dns.core.query_answers import answer_query
 from rostra.dns.core.records import Record, with_ttl_of
 from rostra.dns.core.service_answers import answer_service
 from rostra.dns.core.settings import DnsSettings
-from rostra.dns.core.wire import RRType, pack_name
+from rostra.dns.core.wire import Rcode, RRType, pack_name
 from rostra.dns.core.zone import Zone
 
 MAX_ALIASES: Final = 8
@@ -34,6 +34,7 @@ MAX_TARGETS: Final = 16
 the instance's own node."""
 
 _APEX_TYPES: Final = (RRType.SOA, RRType.NS)
+_LOOP: Final = ExtendedError(ErrorCode.OTHER, "CNAME loop")
 
 
 def locate(labels: tuple[bytes, ...], zones: tuple[Zone, ...], datacenter: str) -> tuple[Zone, Form | None]:
@@ -47,8 +48,8 @@ def locate(labels: tuple[bytes, ...], zones: tuple[Zone, ...], datacenter: str) 
     return found, None if under is None else read_form(under, datacenter)
 
 
-def answer_question(question: Question, aliases: int = 0) -> Answer:
-    """Returns the answer, with the records of the names that it refers to. ``aliases`` is the number of CNAMEs that led to this question.
+def answer_question(question: Question, aliases: tuple[tuple[bytes, ...], ...] = ()) -> Answer:
+    """Returns the answer, with the records of the names that it refers to. ``aliases`` own the CNAMEs that led to this question.
     Raises ``MissingView`` or ``MissingQuery``."""
     answer = _answer_form(question)
     if answer.targets:
@@ -57,7 +58,7 @@ def answer_question(question: Question, aliases: int = 0) -> Answer:
         return answer
     if question.qtype == RRType.ANY and not question.settings.compat.alias_addresses:
         return answer
-    return _follow(question, answer, answer.alias, aliases + 1)
+    return _follow(question, answer, answer.alias, (*aliases, question.labels))
 
 
 def _answer_form(question: Question) -> Answer:
@@ -90,7 +91,8 @@ def _answer_form(question: Question) -> Answer:
 def answer_target(question: Question, target: Target) -> Answer:
     """Resolves a CNAME or SRV target with the views of ``question``. If an SRV target is itself a CNAME, that is not followed."""
     zone, form = locate(target.labels, question.zones, question.settings.datacenter)
-    return answer_question(replace(question, labels=target.labels, qtype=target.qtype, zone=zone, form=form), target.aliases or MAX_ALIASES)
+    question = replace(question, labels=target.labels, qtype=target.qtype, zone=zone, form=form)
+    return answer_question(question, target.aliases) if target.aliases else _answer_form(question)
 
 
 def with_target(answer: Answer, target: Target, target_answer: Answer, settings: DnsSettings) -> Answer:
@@ -115,13 +117,15 @@ def with_target(answer: Answer, target: Target, target_answer: Answer, settings:
     )
 
 
-def _follow(question: Question, answer: Answer, alias: tuple[bytes, ...], aliases: int) -> Answer:
-    """Adds the records of the CNAME's target (RFC 1034 section 4.3.2, 3a)."""
+def _follow(question: Question, answer: Answer, alias: tuple[bytes, ...], aliases: tuple[tuple[bytes, ...], ...]) -> Answer:
+    """Adds the records of the CNAME's target (RFC 1034 section 4.3.2, 3a). A loop is an error (section 3.6.2)."""
     compat = question.settings.compat
     datacenter = _datacenter_of(alias, question)
     if not datacenter:
         return replace(answer, outside=alias)
-    if aliases > MAX_ALIASES:
+    if alias in aliases:
+        return replace(answer, rcode=Rcode.SERVFAIL, authoritative=False, error=_LOOP)
+    if len(aliases) > MAX_ALIASES:
         return answer
     # With ``alias_ttl``, the target's records get the TTL of the CNAME.
     ttl_of = answer.answer[-1].body if compat.alias_ttl and isinstance(question.form, ServiceName | QueryName) else b""
@@ -134,7 +138,7 @@ def _with_targets(question: Question, answer: Answer) -> Answer:
     for labels, datacenter in islice(ours, MAX_TARGETS):
         ttl_of = answer.choices.records[0].body if question.settings.compat.alias_ttl else b""
         for qtype in (RRType.A, RRType.AAAA):
-            answer = _add(question, answer, Target(labels, qtype, datacenter, aliases=0, ttl_of=ttl_of))
+            answer = _add(question, answer, Target(labels, qtype, datacenter, aliases=(), ttl_of=ttl_of))
     return answer
 
 

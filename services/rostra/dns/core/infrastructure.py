@@ -2,9 +2,9 @@
 refused. ``empty_name`` is the answer for a name that exists only because there are names under it. ``settings.compat`` has switches that
 reproduce Consul's deviations from the RFCs."""
 
-import re
 from typing import Final
 
+from rostra.common.model.address_parsing import is_host_name
 from rostra.common.model.catalog import HealthStatus, Node, ServiceInstance
 from rostra.dns.core.answer import Answer, ErrorCode, ExtendedError, Question
 from rostra.dns.core.choices import Choice, Choices
@@ -15,7 +15,6 @@ from rostra.dns.core.view_reader import SERVERS
 from rostra.dns.core.wire import CLASS_ANY, CLASS_IN, META_TYPES, Rcode, Request, RRType
 
 MAX_NAME_SERVERS: Final = 3
-_HOST_LABEL: Final = re.compile(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?", re.IGNORECASE)
 _TRANSFERS: Final = (RRType.AXFR, RRType.IXFR)
 _NOT_IMPLEMENTED: Final = frozenset({*META_TYPES, RRType.OPT})
 
@@ -71,9 +70,13 @@ def _servers(question: Question) -> list[Node]:
 
 def _name_servers(question: Question, owner: bytes) -> tuple[tuple[Record, ...], tuple[Record, ...]]:
     """Returns NS records of at most three servers, chosen at random each time, and their addresses. Leaves out servers whose name is not a
-    valid host name."""
-    zone = question.zone
-    named = [node for node in _servers(question) if _HOST_LABEL.fullmatch(node.name) and zone.node_name(node.name)]
+    valid host name. If that leaves none, the name server is ``ns``."""
+    zone, nodes = question.zone, _servers(question)
+    named = [node for node in nodes if is_host_name(node.name) and zone.node_name(node.name)]
+    if nodes and not named and not question.settings.compat.empty_names_nxdomain:
+        bodies = dict.fromkeys(body for node in nodes for body in zone.node(node).addresses.bodies)
+        server = name_record(RRType.NS, owner, zone.name_server(), question.settings.node_ttl_s)
+        return (server,), records_of(tuple(bodies), server.target)
     chosen = question.source.sample(named, min(MAX_NAME_SERVERS, len(named)))
     servers = tuple(name_record(RRType.NS, owner, zone.node_name(node.name), question.settings.node_ttl_s) for node in chosen)
     glue = (records_of(zone.node(node).addresses.bodies, zone.node_name(node.name)) for node in chosen)

@@ -6,7 +6,7 @@ switches that reproduce Consul's deviations from the RFCs.
 
 from ipaddress import IPv4Address, IPv6Address
 
-from rostra.common.model.address_parsing import canonical_address
+from rostra.common.model.address_parsing import canonical_address, lan_addresses
 from rostra.common.model.catalog import Node, Service
 from rostra.common.model.topics import NODES, Topic, TopicKind, node_key
 from rostra.dns.core.answer import Answer, ExtendedError, Question
@@ -16,6 +16,7 @@ from rostra.dns.core.names import read_reverse
 from rostra.dns.core.records import address_body, make_body
 from rostra.dns.core.wire import Rcode, RRType
 from rostra.dns.core.zone import AddressRecords
+from rostra.views.reads.topic_resolver import is_node_id
 from rostra.views.view import View
 
 
@@ -29,11 +30,12 @@ def answer_address(question: Question, address: IPv4Address | IPv6Address) -> An
 
 
 def answer_node(question: Question, name: str) -> Answer:
-    """Resolves ``NODE.node`` to the node's addresses, its metadata as TXT, or a CNAME if its address is a host name."""
-    entry = question.view_reader.node(name)
-    if entry is None or not isinstance(entry.value, Node) or node_key(entry.value.name) != node_key(name):  # DNS does not accept node IDs
+    """Resolves ``NODE.node`` to the node's addresses, its metadata as TXT, or a CNAME if its address is a host name. ``NODE`` is a name
+    or a whole ID."""
+    node = _find_node(question, name)
+    if node is None:
         return _no_node(question, name)
-    records = question.zone.node(entry.value)
+    records = question.zone.node(node)
     reason = "" if records.addresses.are_known else "the node's address is neither an IP address nor a host name"
     if records.addresses.host:
         return alias_to(records.addresses, question.settings.node_ttl_s)
@@ -46,6 +48,17 @@ def answer_node(question: Question, name: str) -> Answer:
     if question.settings.compat.node_nodata_without_soa:
         return Answer(additional=additional)
     return no_data(question, reason)
+
+
+def _find_node(question: Question, name_or_id: str) -> Node | None:
+    """Returns the node with this name, or else with this ID. A prefix of an ID finds nothing, because it may be meant as a name."""
+    entry, key = question.view_reader.node(name_or_id), node_key(name_or_id)
+    if entry is not None and isinstance(node := entry.value, Node) and key in (node_key(node.name), node.id.lower()):
+        return node
+    if not is_node_id(key):
+        return None
+    view = question.view_reader.view(NODES)
+    return view.memo("dns: nodes by ID", lambda: {node.id.lower(): node for node in _nodes(view)}).get(key)
 
 
 def _no_node(question: Question, name: str) -> Answer:
@@ -99,7 +112,8 @@ def _nodes_at(question: Question, address: str) -> list[str]:
     def by_address() -> dict[str, list[str]]:
         table: dict[str, list[str]] = {}
         for node in _nodes(view):
-            table.setdefault(canonical_address(node.address), []).append(node.name)
+            for each in lan_addresses(node):
+                table.setdefault(each, []).append(node.name)
         return table
 
     return view.memo("dns: nodes by address", by_address).get(address, [])

@@ -118,6 +118,10 @@ class Zone:
         """Returns the SOA record. Its owner is this zone, so that resolvers can cache negative answers."""
         return soa_record(self._apex, serial, self._settings.soa)
 
+    def name_server(self) -> bytes:
+        """Returns ``ns.DOMAIN``."""
+        return pack_name((b"ns", *self._targets))
+
     def node_name(self, node: str) -> bytes:
         """Returns ``NODE.node.DC.DOMAIN``; empty if the node's name is not possible in DNS."""
         return pack_name((*split_name(node), b"node", *self._datacenter, *self._targets))

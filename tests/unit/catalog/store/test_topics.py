@@ -5,7 +5,7 @@ import pytest
 from rostra.catalog.store.key_groups import MAX_TUPLE
 from rostra.catalog.store.topic_indexes import TopicIndexes
 from rostra.catalog.store.topic_types import topic_entry
-from rostra.common.model.catalog import HealthStatus, ServiceInstance, ServiceSummary
+from rostra.common.model.catalog import HealthStatus, ServiceAddress, ServiceInstance, ServiceSummary
 from rostra.common.model.topics import ANY_CHECKS, NODES, SERVICES, SERVICES_WITH_INSTANCES, Topic, TopicKind
 
 from ..helpers import Book, check, service
@@ -115,6 +115,19 @@ def test_an_instance_leaves_a_large_service() -> None:
 def test_a_renamed_service_touches_its_address(book: Book) -> None:
     book.register("a", service=service("old", "id", address="10.0.0.9"))
     assert topic(TopicKind.ADDRESS, "10.0.0.9") in book.register("a", service=service("new", "id", address="10.0.0.9")).touched
+
+
+def test_a_tagged_lan_address_has_its_service_until_it_is_removed(book: Book) -> None:
+    store, six = book.state.store, topic(TopicKind.ADDRESS, "fd00::9")
+    tagged = {
+        "lan_ipv4": ServiceAddress("10.0.0.9", 80),
+        "lan_ipv6": ServiceAddress("FD00:0::9", 80),
+        "wan": ServiceAddress("192.0.2.9", 80),
+    }
+    assert six in book.register("a", service=service("db", address="10.0.0.9", tagged_addresses=tagged)).touched
+    assert [len(store.addresses.of(address)) for address in ("10.0.0.9", "fd00::9", "192.0.2.9")] == [1, 1, 0]
+    assert six in book.register("a", service=service("db", address="10.0.0.9")).touched
+    assert [len(store.addresses.of(address)) for address in ("10.0.0.9", "fd00::9")] == [1, 0]
 
 
 def test_the_single_entries_of_a_node_are_those_of_its_whole_topic(book: Book) -> None:

@@ -1,5 +1,7 @@
 """Every form of names, and what is answered where there is nothing, as correct DNS has it."""
 
+from ipaddress import ip_address
+
 import dns.edns
 import dns.flags
 import dns.message
@@ -7,7 +9,7 @@ import dns.rcode
 import pytest
 
 from rostra.common.dns_config import Compatibility, SoaSettings
-from rostra.common.model.catalog import ServiceAddress, Weights
+from rostra.common.model.catalog import Node, ServiceAddress, Weights
 from rostra.dns.core.settings import DnsSettings
 
 from ..support import CRITICAL, WARNING, Asker, Catalog, lines, make_instance
@@ -223,8 +225,23 @@ def test_the_response_code_is_that_of_the_last_alias(asker: Asker) -> None:
     assert lines(response.answer) == ["lost.service.consul. CNAME nobody.service.consul."]
 
 
-def test_aliases_that_go_round_end(asker: Asker) -> None:
-    assert asker.ask("ring.service.consul").rcode() == dns.rcode.NOERROR
+@pytest.mark.parametrize(("name", "aliases"), [("ring.service", 2), ("self.node", 1), ("into.node", 3)])
+def test_a_cname_loop_is_an_error(asker: Asker, catalog: Catalog, name: str, aliases: int) -> None:
+    """RFC 1034 section 3.6.2."""
+    catalog.node("self", "SELF.node.consul")
+    catalog.node("into", "ring.service.consul")
+    wire = asker.wire(dns.message.make_query(f"{name}.consul", "A", use_edns=0))
+    response = dns.message.from_wire(wire, one_rr_per_rrset=True)
+    assert (response.rcode(), len(response.answer)) == (dns.rcode.SERVFAIL, aliases)
+    assert [option.text for option in response.options] == ["CNAME loop"]
+
+
+def test_the_client_follows_the_rest_of_a_long_chain() -> None:
+    catalog = Catalog()
+    for number in range(12):
+        catalog.node(f"n{number}", f"n{number + 1}.node.consul")
+    response = Asker(catalog).ask("n0.node.consul")
+    assert (response.rcode(), len(response.answer)) == (dns.rcode.NOERROR, 9)
 
 
 def test_several_hosts_elsewhere_give_one_alias_at_a_time_and_each_in_time() -> None:
@@ -357,6 +374,37 @@ def test_a_failed_server_is_a_name_server_only_if_all_have_failed() -> None:
     catalog.add(make_instance(catalog.node("up", "10.0.0.2"), "consul", status=WARNING))
     assert asker.records("consul", "NS") == ["consul. NS up.node.dc1.consul."]
     assert asker.records("ns.consul") == ["ns.consul. A 10.0.0.2"]
+
+
+@pytest.mark.parametrize(
+    ("names", "expected"),
+    [(["db1.corp.example", "db_2"], "db1.corp.example.node.dc1.consul."), (["db_1", "db.-2", "db..3"], "ns.consul.")],
+)
+def test_the_zone_has_a_name_server_whatever_the_servers_are_called(names: list[str], expected: str) -> None:
+    catalog = Catalog()
+    catalog.add(*(make_instance(catalog.node(name), "consul") for name in names))
+    asker = Asker(catalog)
+    response = asker.ask("consul", "NS")
+    assert lines(response.answer) == lines(asker.ask("consul", "SOA").authority) == [f"consul. NS {expected}"]
+    assert lines(response.additional) == asker.records(expected) == [f"{expected} A 10.0.0.1"]
+
+
+def test_both_addresses_of_a_dual_stack_node_have_its_name(asker: Asker) -> None:
+    for address in ("10.0.0.3", "2001:db8::3"):
+        (record,) = asker.records(ip_address(address).reverse_pointer, "PTR")
+        assert record.endswith(" PTR both.node.dc1.consul.")
+
+
+def test_a_node_is_found_by_its_whole_id_unless_another_has_that_name() -> None:
+    node_id = "5d1a7c3e-0b2f-4c6d-9e8a-1f2b3c4d5e6f"
+    catalog = Catalog()
+    catalog.add(make_instance(Node("n1", "10.0.0.1", id=node_id.upper()), "web"))
+    asker = Asker(catalog)
+    assert asker.records(f"{node_id}.node.consul") == [f"{node_id}.node.consul. A 10.0.0.1"]
+    for other in (node_id[:8], node_id.replace("5d", "6d")):
+        assert asker.ask(f"{other}.node.consul").rcode() == dns.rcode.NXDOMAIN
+    catalog.node(node_id, "10.0.0.2")
+    assert asker.records(f"{node_id}.node.consul") == [f"{node_id}.node.consul. A 10.0.0.2"]
 
 
 def test_a_host_name_without_weight_is_the_alias_only_if_no_other_has_one() -> None:
