@@ -66,7 +66,8 @@ class DnsConfig(Struct, frozen=True):
     enable_truncate: Annotated[bool, _key("Set the TC flag when a UDP response is truncated.",
         why="without TC, a client does not retry the query over TCP: RFC 2181, section 9")] = True
     udp_answer_limit: Annotated[int, _key("Maximum records in a UDP response to a client without EDNS; 0 for no limit.", minimum=0)] = 3
-    a_record_limit: Annotated[int, _key("Maximum records in A, AAAA and ANY responses, on every transport; 0 for no limit.", minimum=0)] = 0
+    a_record_limit: Annotated[int, _key("Maximum records in A, AAAA and ANY responses, on every transport; 0 for no limit. "
+        "A value above 100 also raises the limit of 100 records over TCP, for every type.", minimum=0)] = 0
     disable_compression: Annotated[bool, _key("Disable DNS name compression.")] = False
     enable_additional_node_meta_txt: Annotated[bool, _key("Include node metadata in responses as TXT records.")] = True
     nearest_first: Annotated[bool, _key("Return the instances nearest to this agent first, by network coordinates.")] = False

@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.topics import Entry
+from rostra.dns.core.message import record_limit
 from rostra.dns.core.names import ServiceName, read_form
 from rostra.dns.core.service_answers import select
 from rostra.dns.core.settings import DnsSettings
@@ -89,6 +90,8 @@ def _describe(view: View, zone: Zone, settings: DnsSettings) -> _Service:
     limit = ""
     if 0 < settings.a_record_limit < max(len(v4), len(v6)):
         limit = f"responses are limited to {settings.a_record_limit} addresses (dns_config.a_record_limit)"
+    elif len(srv_records) > record_limit(settings):
+        limit = f"responses to most resolvers are limited to {record_limit(settings)} records (dns_config.a_record_limit raises this)"
     elif sum(map(len, srv_records)) + 2 * len(srv_records) > _LARGEST_RRSET:
         limit = f"responses are limited to {TCP_SIZE} bytes"
     has_weights = any(instance.weight for instance in usable)

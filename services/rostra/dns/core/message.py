@@ -44,8 +44,14 @@ from rostra.dns.core.wire import (
     Transport,
 )
 
+MAX_RRSET: Final = 100
+"""The most records of one name and type that BIND accepts by default (``max-records-per-type``). It rejects a response with more."""
+
 _QNAME_POINTER: Final = b"\xc0\x0c"
 _MAX_POINTER: Final = 0x3FFF
+_ADDITIONAL_END: Final = 8192
+"""With EDNS, additional records end within this size. systemd-resolved 252 writes their owners in full, which can double the size, and
+drops a response if it then cannot point to one of them."""
 _DATA_OFFSET: Final = 10
 """Bytes of type, class, TTL and data length in the body of a record."""
 _ADVERTISED_SIZE: Final = 1232
@@ -82,6 +88,11 @@ def allowed_size(request: Request, transport: Transport, settings: DnsSettings) 
     return UDP_SIZE if request.edns is None else max(UDP_SIZE, min(request.edns.payload_size, settings.edns_size_max))
 
 
+def record_limit(settings: DnsSettings) -> int:
+    """Returns the most choices over TCP, for a client whose EDNS size does not hold them all."""
+    return max(MAX_RRSET, settings.a_record_limit)
+
+
 def fit(
     request: Request, answer: Answer, transport: Transport, settings: DnsSettings, source: random.Random, recursion: bool
 ) -> tuple[bytes, Reordering | None]:
@@ -90,34 +101,40 @@ def fit(
 
     If the requested RRset does not fit, it is cut and TC is set. Additional records that do not fit are left out without TC (RFC 2181
     section 9). Records that a limit of the settings drops do not set TC either: a client that gets TC discards the answer, and fails if it
-    cannot use TCP. ``_accepts_partial_addresses`` is the other exception.
+    cannot use TCP. ``_takes_some_choices`` has the other exceptions.
     """
     edns, error = request.edns, answer.error
     # The size without the OPT record, which is appended last.
     size = allowed_size(request, transport, settings) - (0 if edns is None else _opt_room(edns, error))
     writer = MessageWriter(request.question, size, compress=not settings.disable_compression)
-    # ``is_whole``: no record of the answer or authority section has been cut for lack of room.
+    # ``is_whole``: no record of the answer or authority section has been cut, except by a limit of the settings.
     is_whole = not answer.answer or writer.add_all(answer.answer)
     choices, start, owner = answer.choices, len(writer.buffer), writer.owner(answer.owner)
     chosen: list[Choice] = []
     if is_whole and choices.records:
         udp_limit = settings.udp_answer_limit if edns is None and transport is Transport.UDP else 0
         count = min(len(choices.records), answer.limit or TCP_SIZE, udp_limit or TCP_SIZE)
-        chosen = _draw_fitting(answer, count, size - start, len(owner) - 2, source)
+        # Only TCP can exceed the advertised size. The limit holds for every such client, because BIND may be behind any forwarder.
+        is_oversized = transport is Transport.TCP and edns is not None and start + choices.size > edns.payload_size
+        accepted = min(count, record_limit(settings)) if is_oversized else count
+        chosen = _draw_fitting(answer, accepted, size - start, len(owner) - 2, source)
         is_whole = len(chosen) == count
         writer.add_choices(owner, chosen)
     answers, end = writer.count, len(writer.buffer)
     is_whole = (not answer.authority or writer.add_all(answer.authority)) and is_whole
     authorities = writer.count - answers
+    if edns is not None and size > _ADDITIONAL_END:
+        writer.size = _ADDITIONAL_END
     if answer.additional and (is_whole or chosen):
         for _, records in groupby(answer.additional, key=attrgetter("owner")):
-            writer.add_whole(tuple(records))
+            if len(owned := tuple(records)) <= MAX_RRSET:
+                writer.add_whole(owned)
     if chosen and chosen[0].target:
         writer.add_additional(chosen, repeated=settings.compat.repeated_additional)
-    if not is_whole and error is None and writer.room >= _error_size(_CUT):
+    if not is_whole and error is None and size - len(writer.buffer) >= _error_size(_CUT):
         error = _CUT
     opt = b"" if edns is None else _pack_opt(edns, error, answer.rcode, settings)
-    sets_tc = not is_whole and settings.enable_truncate and not (chosen and _accepts_partial_addresses(request, transport, settings))
+    sets_tc = not is_whole and settings.enable_truncate and not (chosen and _takes_some_choices(request, transport, settings))
     flags = _response_flags(request, answer, truncated=answer.is_truncated or sets_tc, recursion=recursion)
     additionals = writer.count - answers - authorities + (edns is not None)
     HEADER.pack_into(writer.buffer, 0, request.id, flags, 1 if request.question else 0, answers, authorities, additionals)
@@ -140,7 +157,7 @@ class MessageWriter:
     def __init__(self, question: bytes, size: int, *, compress: bool) -> None:
         self.buffer = bytearray(HEADER_SIZE) + question
         self.count = 0
-        self._size = size
+        self.size = size
         self._compress = compress
         self._question = question
         self._qname = _QNAME_POINTER if compress else question[:-4]
@@ -156,7 +173,7 @@ class MessageWriter:
 
     @property
     def room(self) -> int:
-        return self._size - len(self.buffer)
+        return self.size - len(self.buffer)
 
     def owner(self, name: bytes) -> bytes:
         """Returns an owner as it is written at the current end of the message: whole, or compressed by a pointer to an earlier name."""
@@ -175,7 +192,7 @@ class MessageWriter:
         owner = self.owner(record.owner)
         start = len(self.buffer)
         end = start + len(owner) + len(record.body)
-        if end > self._size:
+        if end > self.size:
             return False
         self.buffer += owner
         self.buffer += record.body
@@ -296,17 +313,14 @@ def _count_fitting(drawn: Sequence[Choice], room: int, excess: int) -> int:
     return len(drawn)
 
 
-def _accepts_partial_addresses(request: Request, transport: Transport, settings: DnsSettings) -> bool:
-    """Returns whether the query seems to come from HAProxy. HAProxy discards addresses with TC, and does not retry over TCP.
+def _takes_some_choices(request: Request, transport: Transport, settings: DnsSettings) -> bool:
+    """Returns whether the client gets a selection of the choices without TC, because it would discard the response and cannot get more.
 
-    Other clients that offer these sizes still get TC: Unbound sets DO, and dig sets AD.
+    That is so over TCP, and for a query that seems to come from HAProxy, which does not retry over TCP. Other clients that offer HAProxy's
+    sizes still get TC: Unbound sets DO, and dig sets AD.
     """
-    return (
-        settings.partial_addresses
-        and transport is Transport.UDP
-        and request.qtype in (RRType.A, RRType.AAAA)
-        and request.flags == RD
-        and request.edns in _HAPROXY_EDNS
+    return transport is Transport.TCP or (
+        settings.partial_addresses and request.qtype in (RRType.A, RRType.AAAA) and request.flags == RD and request.edns in _HAPROXY_EDNS
     )
 
 

@@ -90,8 +90,14 @@ async def test_a_single_host_name_is_in_every_answer() -> None:
 
 async def test_more_than_a_message_can_hold_is_not_in_every_answer() -> None:
     nodes = [Node(f"{'long' * 12}-{number}", f"10.0.{number // 250}.{number % 250}") for number in range(800)]
-    explained = await explain(*(make_instance(node, "web") for node in nodes))
+    explained = await explain(*(make_instance(node, "web") for node in nodes), a_record_limit=1000)
     assert set(explained.instances.values()) == {(True, "limit", "responses are limited to 65535 bytes")}
+
+
+@pytest.mark.parametrize(("count", "reason"), [(100, ""), (101, "limit")])
+async def test_more_than_a_resolver_accepts_is_not_in_every_answer(count: int, reason: str) -> None:
+    explained = await explain(*map(web, range(count)))
+    assert {found for _, found, _ in explained.instances.values()} == {reason}
 
 
 async def test_the_dns_name_and_how_long_its_answers_may_be_kept() -> None:

@@ -130,11 +130,53 @@ def test_tcp_gives_everything(sixty: Catalog) -> None:
 
 
 @pytest.mark.ci
-def test_beyond_64_kib_tcp_is_cut_too_and_says_so() -> None:
+def test_beyond_64_kib_tcp_is_cut_without_tc() -> None:
+    """Resolvers discard a TCP response with TC."""
     query = dns.message.make_query("web.service.consul", "SRV", use_edns=False)
     wire = Asker(fleet(2000)).wire(query, Transport.TCP)
     assert 60_000 < len(wire) <= 65535
-    assert is_truncated(dns.message.from_wire(wire))
+    assert not is_truncated(dns.message.from_wire(wire))
+
+
+@pytest.fixture(scope="module")
+def large() -> Catalog:
+    return fleet(130)
+
+
+@pytest.mark.parametrize("qtype", ["A", "ANY", "SRV"])
+def test_tcp_gives_100_records_to_a_client_that_has_not_advertised_room_for_all(large: Catalog, qtype: str) -> None:
+    asker = Asker(large)
+    first, second = (asker.ask("web.service.consul", qtype, transport=Transport.TCP) for _ in range(2))
+    assert len(lines(first.answer)) == len(lines(second.answer)) == 100
+    assert set(lines(first.answer)) != set(lines(second.answer))
+    assert not is_truncated(first)
+    assert [option.to_text() for option in first.options] == ["EDE 0 (Other): response truncated"]
+
+
+@pytest.mark.parametrize(
+    ("transport", "edns", "limit"),
+    [(Transport.TCP, None, 0), (Transport.TCP, 8192, 0), (Transport.UDP, 8192, 0), (Transport.TCP, 1232, 500)],
+)
+def test_other_clients_and_a_raised_limit_get_all_records(large: Catalog, transport: Transport, edns: int | None, limit: int) -> None:
+    asker = Asker(large, DnsSettings(a_record_limit=limit))
+    for qtype in ("A", "SRV"):
+        assert len(asker.records("web.service.consul", qtype, transport=transport, edns=edns)) == 130
+
+
+def test_a_large_service_is_limited_behind_an_alias_and_omitted_as_an_srv_target() -> None:
+    catalog = fleet(101)
+    catalog.add(make_instance(catalog.node("n1"), "alias", address="web.service.consul"))
+    assert len(Asker(catalog).records("alias.service.consul", transport=Transport.TCP)) == 1 + 100
+    assert Asker(catalog).ask("alias.service.consul", "SRV", transport=Transport.TCP).additional == []
+
+
+def test_with_edns_additional_records_end_within_8192_bytes(large: Catalog) -> None:
+    response = Asker(large).ask("web.service.consul", "SRV", edns=65535)
+    assert len(lines(response.answer)) == len(lines(response.additional)) == 130
+    noted = Asker(fleet(60, meta={"note": "x" * 200}))
+    query = dns.message.make_query("web.service.consul", "SRV", use_edns=0, payload=65535)
+    assert 7900 < len(noted.wire(query)) <= 8192 + 11
+    assert len(lines(noted.ask("web.service.consul", "SRV", edns=None, transport=Transport.TCP).additional)) == 120
 
 
 def test_a_cut_is_not_flagged_where_truncation_is_disabled(sixty: Catalog) -> None:
