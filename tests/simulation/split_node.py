@@ -103,8 +103,9 @@ class SimulatedNode:
         self.state, self.has_reported_local_down = self.state.after(step), False
         if action is Action.REPLACE_TOKEN:
             token = str(uuid.uuid4())
+            version = await self.serving["gateway"].tokens.set("default", token)
             for process in self.serving.values():
-                await process.tokens.follow("default", token)
+                await process.tokens.follow("default", token, version)
         elif action is not Action.WAIT:
             for process in named:
                 await self.end(process, is_killed=action in (Action.KILL, Action.EMPTY))
@@ -143,7 +144,8 @@ class SimulatedNode:
             DataDirectory(self.directory("gossip"), ["gossip"]),
         )
         node_id = directory.node_id(str(uuid.uuid5(uuid.NAMESPACE_DNS, self.name)) if self._spans_hosts else "")
-        identity, tokens = Identity(self.name, node_id, "dc1", "10.0.0.1", server=layout.is_server), AgentTokens(settings.acl, None)
+        identity = Identity(self.name, node_id, "dc1", "10.0.0.1", server=layout.is_server)
+        tokens = AgentTokens(settings.acl, directory.path)
         own, restarts = own_process(settings, tokens), asyncio.Event()
 
         def restart(flag):
@@ -183,7 +185,7 @@ class SimulatedNode:
         )
         identity = NodeIdentity(loaded, wiring, directory)
         facts = await identity.find(lambda: Identity("host", str(uuid.uuid4()), "dc1"))
-        tokens = AgentTokens(loaded.settings.acl, directory)
+        tokens = AgentTokens(loaded.settings.acl, directory, process)
         own, engine = own_process(loaded.settings, tokens), self._open_log(directory, facts.identity) if process == "consensus" else None
         link = Link(own, self._channel)
         identity.follow(SimpleNamespace(node=SimpleNamespace(own=own, listed=link.processes), is_leaving=False), tokens, None, engine)
@@ -218,7 +220,7 @@ class SimulatedNode:
 async def play(root, layout, steps, gossip_address, *, spans_hosts):
     """Raises an error with a note that has the steps so far."""
     node, played = SimulatedNode(root, layout, gossip_address, spans_hosts=spans_hosts), []
-    token, excused = "configured", set()
+    token = "configured"
     try:
         for process in layout.processes:
             node.start(process)
@@ -229,11 +231,12 @@ async def play(root, layout, steps, gossip_address, *, spans_hosts):
             await node.apply(step)
             node.raise_exits()
             if step.action is Action.REPLACE_TOKEN:
-                token, excused = node.serving["gossip"].tokens.for_requests, set()
-            excused |= _may_lose_token(step, node.state)
+                token = node.serving["gossip"].tokens.for_requests
+            elif node.state.is_like_new:
+                token = None
             _check_identity(node)
             stale = {name for name, process in node.serving.items() if process.tokens.for_requests != token}
-            assert not stale & {"dns", "gateway", "local"} - excused, f"{stale} use a replaced token"
+            assert token is None or not stale & {"dns", "gateway", "local"} - _uninformed(node.state), f"{stale} use a replaced token"
             assert not node.has_reported_local_down or _lacks_local(before) or _lacks_local(node.state), "the node has lost its locks"
     except Exception as error:
         error.add_note(f"after {' '.join(played)}")
@@ -250,12 +253,9 @@ def _check_identity(node):
         assert {name: each.identity for name, each in node.serving.items()} == dict.fromkeys(running, node.serving["gossip"].identity)
 
 
-def _may_lose_token(step, state):
-    """Returns the processes to which one of the two losses in docs/reference/processes.md applies."""
-    if step.process in ("gossip", NODE) and step.action in (Action.START, Action.RESTART, Action.EMPTY, Action.RENAME):
-        return {*state.layout.processes, "local"}  # without persistence, gossip forgets the token
-    is_uninformed = step.action is Action.EMPTY and "gossip" in state.down
-    return {step.process} if is_uninformed else set()
+def _uninformed(state):
+    """Returns the processes that have lost their directories together with gossip's."""
+    return state.emptied if "gossip" in state.emptied else frozenset()
 
 
 def _lacks_local(state):

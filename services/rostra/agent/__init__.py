@@ -18,7 +18,7 @@
 ``watch_gateway``  the HTTP API for watches, if the gateway role is in another process
 ``node``           how the processes of a node discover and call each other
 ``layout``         startup of a role whose gossip runs in another process, and diagnosis of missing or wrong flags
-``tokens``         the ACL tokens that the agent itself uses
+``tokens``         the ACL tokens that the agent itself uses; ``token_file`` stores those that were set through the API
 ``process``        starts all roles in order, runs them, stops them in reverse
 ``housekeeping``   the shared slow timer; monitors open files and event loop lag, and schedules garbage collection
 ``vitals``         reports delayed changes, stale views and closed ports; ``own_ports`` finds the ports

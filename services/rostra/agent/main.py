@@ -250,9 +250,15 @@ class _Agent:
             wiring=wiring,
             stop=self._stop,
             directory=directory,
-            tokens=AgentTokens(settings.acl, path) if settings.acl.enabled else None,
+            tokens=self._open_tokens(settings, path),
             node_enforces=node_enforces,
         )
+
+    def _open_tokens(self, settings: Settings, directory: Path | None) -> AgentTokens | None:
+        if not settings.acl.enabled:
+            return None
+        is_explicit = "acl.enable_token_persistence" in self._loaded.given
+        return AgentTokens(settings.acl, directory, settings.roles.run[0], accepts_plain_file=is_explicit)
 
     def _with_monitors(self, context: ProcessContext, built: Composition) -> list[Role]:
         """Returns the services, plus the parts that monitor them and their files, in start order."""

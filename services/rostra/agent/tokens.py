@@ -1,57 +1,52 @@
 """The ACL tokens that the agent itself uses. They come from the configuration, and ``PUT /v1/agent/token/:type`` changes them at run time.
 
-Each token has a *slot*, which is the ``:type`` in that path. With ``acl.enable_token_persistence``, tokens set through the API are stored
-in ``acl-tokens.json`` in the data directory, in Consul's format. As in Consul, the file then takes precedence over the configuration;
-without the setting, it is neither read nor written. A process without a data directory keeps such tokens in memory.
+Each token has a *slot*, which is the ``:type`` in that path. The later change wins, whether it was made through the API or in the
+configuration. Changes through the API are stored in the data directory, and the processes of a node exchange them through gossip
+(docs/design/processes.md#agent-tokens). Without a directory or ``acl.enable_token_persistence``, a process keeps them in memory.
 """
 
-import asyncio
-import json
 import logging
-from collections.abc import Awaitable, Callable, Mapping
+import time
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
-import msgspec
-
+from rostra.agent.token_file import OLD_SLOTS, SLOTS, ApiToken, TokenFile
 from rostra.common.files.disk_threads import on_disk
-from rostra.common.files.durable import replace_file
 from rostra.common.model.secret import SECRET_REQUIREMENT, is_secret
 from rostra.config.settings import Acl, AclTokens
-from rostra.errors import BadRequest, NotFound, RostraError
+from rostra.errors import BadRequest, Conflict, NotFound, RostraError
+from rostra.v1.processes_pb2 import TokenChange
 
 log = logging.getLogger("rostra.agent")
 
 FILE: Final = "acl-tokens.json"
-SLOTS: Final = ("default", "agent", "agent_recovery", "dns", "config_file_service_registration", "replication")
-OLD_SLOTS: Final[Mapping[str, str]] = {
-    "agent_master": "agent_recovery",
-    "acl_agent_master_token": "agent_recovery",
-    "acl_agent_token": "agent",
-    "acl_replication_token": "replication",
-    "acl_token": "default",
-}
-"""Maps older slot names, which the API still accepts, to current ones. Until 1.11, Consul also used ``agent_master`` in the file."""
 
 
 class AgentTokens:
     """The agent's current tokens. Each property returns a token's secret; an empty string stands for the anonymous token."""
 
-    def __init__(self, acl: Acl, directory: Path | None) -> None:
-        """Raises ``RostraError`` if the file is corrupt. If ``directory`` is None, nothing is stored."""
-        self._file = directory / FILE if directory is not None and acl.token_persistence else None
-        self._is_stored_elsewhere = directory is None and acl.token_persistence
-        """Whether tokens are persistent, but another process of the node has the file."""
-        self.set_by_api: Mapping[str, str] = {}
-        """The secrets that replace the configured ones, by slot."""
-        self.after_set: Callable[[], Awaitable[None]] | None = None
-        """A callback that is awaited before a change through the API is acknowledged."""
-        self._stored: Mapping[str, str] = {}
-        """The secrets in the token file, by slot. They survive a reload."""
+    def __init__(self, acl: Acl, directory: Path | None, role: str = "gossip", *, accepts_plain_file: bool = True) -> None:
+        """``role`` is the process's first role. Raises ``RostraError`` if the file is corrupt.
+
+        Consul and older releases ignore their file unless ``acl.enable_token_persistence`` is set explicitly, so its tokens may be long
+        outdated. ``accepts_plain_file`` says whether they count.
+        """
+        self._file: TokenFile | None = None
+        if directory is not None and acl.token_persistence:
+            self._file = TokenFile(directory / FILE, role, accepts_plain=accepts_plain_file)
+        self._configured = acl.tokens
+        self._set_by_api: Mapping[str, ApiToken] = {}
+        """By slot. It is replaced at each change, because disk threads read it."""
         self._tokens: Mapping[str, str] = {}
         self._listeners: list[Callable[[], None]] = []
-        self._writing = asyncio.Lock()
-        self.prepare(acl.tokens)()
+        found = self._read()
+        self._apply(found)
+        if self._set_by_api != found:
+            self._try_to_store()
+        if self._file is not None and self._file.has_ignored_tokens:
+            advice = "to use them, set acl.enable_token_persistence = true; otherwise, delete the file"
+            log.warning("ignoring the tokens that Consul or an older release has stored", extra={"file": self._file.path, "advice": advice})
 
     def __repr__(self) -> str:
         return f"AgentTokens({', '.join(slot for slot in SLOTS if self._tokens[slot])})"
@@ -90,58 +85,91 @@ class AgentTokens:
         return lambda: self._listeners.remove(changed)
 
     def prepare(self, configured: AclTokens) -> Callable[[], None]:
-        """Reads the token file, and returns a function that applies both the file and the ``configured`` tokens. Used at startup and
-        reload.
-
-        As in Consul, a reload drops tokens that were set through the API but are not in the file. Raises ``RostraError`` if the file is
-        corrupt.
-        """
-        before, found = self._stored, _read(self._file) if self._file is not None else self._stored
+        """Reads the token file for a reload, and returns a function that applies it and the ``configured`` tokens. Raises ``RostraError``
+        if the file is corrupt."""
+        found = self._read()
 
         def apply() -> None:
-            stored = found if self._stored is before else self._stored  # the API has written the file meanwhile
-            self._stored = self.set_by_api = stored
-            for slot, secret in stored.items():
-                if getattr(configured, slot) not in ("", secret):
-                    log.warning(
-                        "the configured token is overridden by one set through the API: "
-                        "to use the configured token, remove the other one from the file and reload",
-                        extra={"token": slot, "file": self._file},
-                    )
-            self._activate({**{slot: getattr(configured, slot) for slot in SLOTS}, **stored})
+            self._configured = configured
+            self._apply_and_store_later(found)
 
         return apply
 
-    async def set(self, slot: str, secret: str) -> None:
-        """Replaces a token; an empty secret removes it. Raises ``NotFound`` for an unknown slot. If the file cannot be written, raises
-        ``RostraError`` and changes nothing."""
-        await self._set(slot, secret, is_origin=True)
+    async def set(self, slot: str, secret: str) -> int:
+        """Replaces a token, and returns the version of that change. An empty secret removes the token. Raises ``NotFound`` for an unknown
+        slot. If the file cannot be written, raises ``RostraError`` and changes nothing."""
+        slot = _validated_slot(slot, secret)
+        change = {slot: ApiToken(secret, self._next_version(slot)).with_configured(getattr(self._configured, slot))}
+        if self._file is not None:
+            try:
+                await on_disk(self._file.store, lambda: change)
+            except RostraError as error:
+                raise RostraError(f"nothing was changed: {error}") from error
+        self._apply(change)
+        _log_change(slot, secret)
+        return change[slot].version
 
-    async def follow(self, slot: str, secret: str) -> None:
-        """Applies a token that another process of the node has set. If both share a data directory, the file already contains it."""
-        await self._set(slot, secret, is_origin=False)
+    async def follow(self, slot: str, secret: str, version: int = 0) -> None:
+        """Applies and stores a token that another process of the node has set. An older release sends no ``version``.
 
-    async def _set(self, slot: str, secret: str, *, is_origin: bool) -> None:
-        """Applies a token. ``is_origin`` is true if the API request came to this process, and false if another process passed it on."""
-        slot = OLD_SLOTS.get(slot, slot)
-        if slot not in SLOTS:
-            raise NotFound(f'Token "{slot}" is unknown')
-        if not is_secret(secret):
-            raise BadRequest(f"Token: expected a {SECRET_REQUIREMENT}", field="Token")
-        async with self._writing:
-            if not is_origin and self.set_by_api.get(slot) == secret:
-                return
-            before = self._stored if is_origin or self._file is None else await on_disk(_read, self._file)
-            stored = {name: value for name, value in {**before, slot: secret}.items() if value}
-            if self._file is not None and (is_origin or stored != before):
-                await on_disk(_write, self._file, stored)
-            if self._file is not None or self._is_stored_elsewhere:
-                self._stored = stored
-            self.set_by_api = {**self.set_by_api, slot: secret}
-            self._activate({**self._tokens, slot: secret})
-        if self.after_set is not None:
-            await self.after_set()
-        log.info("agent token set through the API" if secret else "agent token removed through the API", extra={"token": slot})
+        Raises ``RostraError`` if the token is in use but not stored, and ``Conflict`` if a change with a later version is known.
+        """
+        slot = _validated_slot(slot, secret)
+        is_new = slot not in self._set_by_api or self._set_by_api[slot].secret != secret
+        if version or is_new:
+            self._apply({slot: ApiToken(secret, version or self._next_version(slot))})
+        if self._set_by_api[slot].secret != secret:
+            raise Conflict("it has a token that was set at a later time: check the clocks, and set the token again")
+        if self._file is not None:
+            await on_disk(self._file.store, lambda: self._set_by_api)
+        if is_new:
+            _log_change(slot, secret)
+
+    def changes(self) -> list[TokenChange]:
+        """Returns the last change of each token through the API, for the node's other processes."""
+        return [
+            TokenChange(type=slot, secret=each.secret, version=each.version, superseded_by=sorted(each.superseded_by))
+            for slot, each in self._set_by_api.items()
+        ]
+
+    def merge(self, changes: Iterable[TokenChange]) -> bool:
+        """Applies the ``changes`` of another process, unless later ones are known. Returns whether any was new."""
+        valid = [each for each in changes if each.type in SLOTS and is_secret(each.secret)]
+        return self._apply_and_store_later(
+            {each.type: ApiToken(each.secret, each.version, frozenset(each.superseded_by)) for each in valid}
+        )
+
+    @property
+    def overriding(self) -> Mapping[str, str]:
+        """The secrets that are used instead of the configured ones, by slot."""
+        return {slot: each.secret for slot, each in self._set_by_api.items() if each.overrides(getattr(self._configured, slot))}
+
+    def _next_version(self, slot: str) -> int:
+        return max(time.time_ns(), self._set_by_api[slot].version + 1 if slot in self._set_by_api else 0)
+
+    def _read(self) -> Mapping[str, ApiToken]:
+        return self._file.read() if self._file is not None else {}
+
+    def _apply(self, changes: Mapping[str, ApiToken]) -> None:
+        merged = {**self._set_by_api, **{slot: each.merged(self._set_by_api.get(slot)) for slot, each in changes.items()}}
+        self._set_by_api = {slot: each.with_configured(getattr(self._configured, slot)) for slot, each in merged.items()}
+        self._activate({**{slot: getattr(self._configured, slot) for slot in SLOTS}, **self.overriding})
+
+    def _apply_and_store_later(self, changes: Mapping[str, ApiToken]) -> bool:
+        """Returns whether anything has changed. It does not wait for the disk, because no request is acknowledged."""
+        before = self._set_by_api
+        self._apply(changes)
+        has_changed = self._set_by_api != before
+        if has_changed and self._file is not None:
+            on_disk(self._try_to_store)
+        return has_changed
+
+    def _try_to_store(self) -> None:
+        try:
+            if self._file is not None:
+                self._file.store(lambda: self._set_by_api)
+        except RostraError as error:  # a full disk must not stop the process
+            log.warning("failed to store the agent tokens", extra={"reason": error})
 
     def _activate(self, tokens: Mapping[str, str]) -> None:
         if tokens == self._tokens:
@@ -153,34 +181,15 @@ class AgentTokens:
             changed()
 
 
-def _read(file: Path) -> Mapping[str, str]:
-    """Returns the stored secrets by slot. Keys of other versions are ignored."""
-    try:
-        found = msgspec.json.decode(file.read_bytes(), type=dict[str, object])
-    except FileNotFoundError:
-        return {}
-    except OSError as error:
-        raise RostraError(f"{file}: cannot read the stored tokens: {error}") from None
-    except (UnicodeDecodeError, msgspec.DecodeError) as error:
-        raise RostraError(
-            f"{file}: cannot read the stored tokens: {error}. Delete the file, start again, and set the tokens again with "
-            "rostra acl set-agent-token"
-        ) from None
-    stored = {}
-    for name in (*OLD_SLOTS, *SLOTS):
-        secret = found.get(name, "")
-        if not isinstance(secret, str) or not is_secret(secret):
-            raise RostraError(f"{file}: {name}: expected a {SECRET_REQUIREMENT}")
-        if secret:
-            stored[OLD_SLOTS.get(name, name)] = secret
-    return stored
+def _validated_slot(slot: str, secret: str) -> str:
+    """Returns the current name of the slot. Raises ``NotFound`` or ``BadRequest``."""
+    slot = OLD_SLOTS.get(slot, slot)
+    if slot not in SLOTS:
+        raise NotFound(f'Token "{slot}" is unknown')
+    if not is_secret(secret):
+        raise BadRequest(f"Token: expected a {SECRET_REQUIREMENT}", field="Token")
+    return slot
 
 
-def _write(file: Path, stored: Mapping[str, str]) -> None:
-    """Writes the token file. ``agent_recovery`` is stored under its old name, so that Consul 1.8 can read the file."""
-    names = {"agent_recovery": "agent_master"}
-    content = json.dumps({names.get(slot, slot): secret for slot, secret in stored.items()}, separators=(",", ":"))
-    try:
-        replace_file(file, content.encode())
-    except OSError as error:
-        raise RostraError(f"nothing was changed: cannot write {file}: {error.strerror}") from error
+def _log_change(slot: str, secret: str) -> None:
+    log.info("agent token set through the API" if secret else "agent token removed through the API", extra={"token": slot})

@@ -19,7 +19,6 @@ class Harm(enum.Flag):
     HEALTHY_INSTANCE_MISSING = enum.auto()
     FAILED_INSTANCE_STAYS = enum.auto()
     REGISTRATIONS_LOST = enum.auto()
-    FORMER_DEFAULT_TOKEN = enum.auto()
     STATUS_MISSES_DNS = enum.auto()
     NODE_CRITICAL = LOCK_RELEASED | HEALTHY_INSTANCE_MISSING
 
@@ -57,24 +56,12 @@ class Loss(enum.Enum):
     ROLE_FORGOTTEN = Statement(
         Harm.STATUS_MISSES_DNS, "processes.md", "If DNS or the gateway is down at that time, `rostra status` does not report it as missing"
     )
-    TOKEN_NOT_PERSISTED = Statement(
-        Harm.FORMER_DEFAULT_TOKEN,
-        "processes.md",
-        "Gossip keeps the token across its own restart only with `acl.enable_token_persistence`",
-    )
-    TOKEN_UNKNOWN = Statement(
-        Harm.FORMER_DEFAULT_TOKEN,
-        "processes.md",
-        "A process that has no `ROLE.identity` file, or was down when the token was replaced, starts with the old token",
-    )
 
 
 def caused_by_step(step, state, checker, *, was_renamed):
     """Yields the losses that may show until the node is whole again. ``state`` is the one before the step."""
     layout = state.layout
     hits_gossip = step.process in ("gossip", NODE)
-    if hits_gossip and step.action in (Action.START, Action.RESTART, Action.EMPTY, Action.RENAME):
-        yield Loss.TOKEN_NOT_PERSISTED
     if hits_gossip and step.action is Action.RENAME and layout.access is not Access.SECURE:
         yield Loss.RENAMED
     if step.action is Action.EMPTY:
@@ -85,8 +72,6 @@ def caused_by_step(step, state, checker, *, was_renamed):
             yield Loss.ROLE_FORGOTTEN
         if step.process in (checker, NODE):
             yield Loss.REGISTRATIONS
-        if step.process in ("dns", "gateway") and "gossip" in state.down:
-            yield Loss.TOKEN_UNKNOWN
 
 
 def caused_by_outages(lasted_s, layout, checker):

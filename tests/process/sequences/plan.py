@@ -23,7 +23,7 @@ class Local(enum.Enum):
 class Access(enum.Enum):
     OPEN = enum.auto()
     ACL = enum.auto()
-    """The configuration has a default token, and tokens that are set through the API are not persisted."""
+    """The configuration has a default token."""
     SECURE = enum.auto()
     """A secure cluster. A server with separate directories has a node key."""
 
@@ -134,9 +134,20 @@ class State:
 
     layout: Layout
     down: frozenset[str] = frozenset()
+    emptied: frozenset[str] = frozenset()
+    """The processes that have lost their directories since the node was last whole."""
+
+    @property
+    def is_like_new(self) -> bool:
+        """Whether DNS or the gateway has only its configuration, as on a new node, because it and gossip have lost their directories."""
+        return "gossip" in self.emptied and not self.emptied.isdisjoint({"dns", "gateway"})
 
     def after(self, step: Step) -> State:
         named = frozenset(self.layout.processes if step.process == NODE else [step.process])
+        emptied = (self.emptied if self.down else frozenset()) | (named if step.action is Action.EMPTY else frozenset())
+        return replace(self._after(step, named), emptied=emptied)
+
+    def _after(self, step: Step, named: frozenset[str]) -> State:
         match step.action:
             case Action.STOP | Action.KILL:
                 return replace(self, down=self.down | named)

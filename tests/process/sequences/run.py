@@ -63,9 +63,10 @@ class Run:
         self.note(step)
         self._permit(losses.caused_by_step(step, node.state, node.checker, was_renamed=node.name != self._first_name))
         node.perform(step)
+        if self._tokens and node.state.is_like_new:
+            self._tokens.forget_default()
         if step.action is Action.REPLACE_TOKEN:
             self._do(self._tokens.replace_default, "the default token is replaced")
-            self._losses.discard(Loss.TOKEN_NOT_PERSISTED)
         elif step.action is Action.WAIT:
             self._observe(TIMERS_S)
         if node.state.down:
@@ -82,13 +83,15 @@ class Run:
         self._until(lambda: not self._node.out_of_service and self._is_status_passing(), "rostra status passes")
         self._until(self._is_in_catalog, "the agent, gossip and the catalog agree on the node's name and ID")
         if self._tokens:
+            if self._node.state.is_like_new:
+                self._do(self._tokens.replace_default, "the default token is set again")
             self._until(self._tokens.is_default_in_use, "DNS and the gateway use the default token")
             self._until(self._tokens.revoke_one, "a deleted token is rejected")
         self._replenish(registers_all=Harm.REGISTRATIONS_LOST in self._excused)
         self._do(self._instances.fail_one, "an instance fails")
         self._until(self._instances.are_exact, "the failed instance leaves DNS")
         self._do(self._lock.acquire, "the node holds a lock")
-        self._losses &= {Loss.TOKEN_NOT_PERSISTED}  # it shows at the next start of each process
+        self._losses.clear()
 
     def _replenish(self, *, registers_all):
         """A new instance is not in DNS until its first check."""

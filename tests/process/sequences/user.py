@@ -187,14 +187,17 @@ class Tokens:
                 raise Violation("the gateway accepts a deleted token again")
         if self._default is None:
             return
-        allowed = [{self._default}, {self._configured}] if Harm.FORMER_DEFAULT_TOKEN in excused else [{self._default}]
         for process, found in self._defaults_in_use().items():
-            if found is not None and found not in allowed:
+            if found is not None and found != {self._default}:
                 used = "the configured token" if found == {self._configured} else f"a token that sees {sorted(found)}"
                 raise Violation(f"{process} uses {used}, but the default token sees {self._default}")
 
     def create_configured(self):
         self._configured = self._default = self._create(self._node.configured_token)
+
+    def forget_default(self):
+        """Accepts any default token until the next replacement."""
+        self._default = None
 
     def replace_default(self):
         self._default = None

@@ -2,7 +2,6 @@
 
 import json
 import shutil
-import signal
 import socket
 from contextlib import ExitStack, suppress
 from dataclasses import replace
@@ -141,22 +140,6 @@ def test_a_gossip_with_another_configured_id_exits_and_the_server_keeps_serving(
     server.commands["gossip"][-1] = f"-node-id={former}"
     server.start()
     follows_checks(server, server)
-
-
-def test_a_removed_token_does_not_return_while_gossip_is_down(site, tmp_path):
-    server = apart(site, tmp_path, "server", "-server", "-bootstrap", ACL, f'-hcl=acl {{ tokens {{ default = "{SECRET}" }} }}')
-    server.start()
-    eventually(lambda: (server.directory / "gateway/gateway.identity").exists(), SOON_S)
-    assert server.api.put("/v1/agent/token/default", {"Token": ""}).is_success
-    assert server.api.put("/v1/kv/key").status_code == 403
-
-    server.running["gossip"].send(signal.SIGSTOP)
-    server.running["gateway"].kill()
-    server.start_one("gateway").wait_for_line(r"WARN.*(waiting for gossip|starting without it)", 2 * SOON_S)
-    assert "starting without it" not in server.running["gateway"].output
-
-    server.running["gossip"].send(signal.SIGCONT)
-    assert eventually(lambda: server.api.put("/v1/kv/key").status_code, SOON_S) == 403
 
 
 def test_the_process_that_runs_a_leave_forgets_the_cluster_too(site, tmp_path):

@@ -69,9 +69,9 @@ class NodeIdentity(Part):
         cluster's."""
         self._control, self._own = control, control.node.own
         self._own.pinned_cluster = self.cluster
-        self._sources = tokens, servers, engine
+        self._servers, self._engine = servers, engine
         if tokens is not None:
-            tokens.after_set = self._store
+            tokens.merge(self.search.token_changes)
         if servers is not None and self._facts.servers:
             # The servers of the last run are used until gossip shows any.
             servers.recall(self._facts.servers)
@@ -146,7 +146,7 @@ class NodeIdentity(Part):
 
     def _check_log(self) -> None:
         """Compares the Raft log's cluster with the pinned one. Raises ``RostraError`` if they differ, and reports a lost log."""
-        if (engine := self._sources[2]) is None or self._is_on_etcd:
+        if (engine := self._engine) is None or self._is_on_etcd:
             return
         log_cluster, pinned = cluster_tag(engine.view.cluster_id), self._facts.cluster
         if rules.clusters_differ(log_cluster, pinned):
@@ -160,11 +160,10 @@ class NodeIdentity(Part):
         self._own.log_node_id = self._facts.identity.id if log_cluster else ""
 
     async def _store(self) -> None:
-        tokens, servers, _ = self._sources
+        servers = self._servers
         async with self._writing:
             facts = replace(
                 self._facts,
-                token_slots=() if tokens is None else tuple(sorted(tokens.set_by_api)),
                 # The local role stores no servers, because only gossip can detect that its directory is a copy of a live node's.
                 servers=() if servers is None or self._wiring.is_here("local") else servers.live_servers(),
                 writer_id=self._own.id,

@@ -30,11 +30,7 @@ FORGOTTEN_AFTER_S: Final = 30.0
 than started for a rollback."""
 RESTART_GRACE_S: Final = 60.0
 """How long such a process waits before taking a free role, so that the process with the current log can restart."""
-_TOKEN_SLOTS: Final = {
-    "dns": ("default", "dns"),
-    "gateway": ("default", "agent_recovery"),
-    "local": ("default", "agent", "agent_recovery", "config_file_service_registration"),
-}
+_ROLES_WITH_TOKENS: Final = frozenset({"dns", "gateway", "local"})
 
 
 class NodeFacts(Struct, frozen=True):
@@ -43,8 +39,6 @@ class NodeFacts(Struct, frozen=True):
     identity: Identity
     enforces: bool = False
     """Whether gossip enforces ACLs although this process lacks the ``acl`` block."""
-    token_slots: tuple[str, ...] = ()
-    """The types of agent tokens that were set through the API. Without ``enable_token_persistence``, only gossip has their secrets."""
     servers: tuple[Member, ...] = ()
     """The live servers, with which a client's DNS and gateway can start without gossip."""
     has_log: bool = False
@@ -78,6 +72,8 @@ class ProcessSetup(Struct, frozen=True, kw_only=True):
     has_node_key: bool = False
     has_log_in_memory: bool = False
     """Whether this is the consensus of a dev agent. A restart would lose its log."""
+    has_own_tokens: bool = False
+    """Whether the process has agent tokens that the API can replace. A DNS worker gets its token from its parent."""
 
 
 class RebuildEvidence(Struct, frozen=True):
@@ -193,10 +189,14 @@ def may_start_without_gossip(waited_s: float, wrong_for_s: float | None, *, was_
     return waited_s >= GOSSIP_WAIT_S and not is_name_suspect and not was_refused
 
 
-def lacks_token(setup: ProcessSetup, last: NodeFacts | None, stored_slots: Collection[str]) -> bool:
-    """Whether the API has replaced a token that the process uses, and only gossip has the new one."""
-    used = {slot for role in setup.roles for slot in _TOKEN_SLOTS.get(role, ())}
-    return last is not None and bool(used.intersection(last.token_slots).difference(stored_slots))
+def needs_tokens_from_gossip(setup: ProcessSetup, *, shares_token_file: bool) -> bool:
+    """Whether the process cannot rule out that a token with which it serves requests was replaced while it was down."""
+    return setup.has_own_tokens and not shares_token_file and not _ROLES_WITH_TOKENS.isdisjoint(setup.roles)
+
+
+def is_foreign(setup: ProcessSetup, last: NodeFacts | None, reported: NodeFacts) -> bool:
+    """Whether the data directory certainly comes from another node, so that its tokens must not spread to this one."""
+    return last is not None and compare_nodes(setup, last, reported) is Relation.OTHER_NODE and not _may_be_same_client(last, reported)
 
 
 def may_have_predecessor(last: NodeFacts | None, reported: NodeFacts, *, was_refused: bool, has_missed_gossip: bool) -> bool:
@@ -255,10 +255,11 @@ def clusters_differ(one: str, other: str) -> bool:
 
 
 def _is_bound_to_node(setup: ProcessSetup, last: NodeFacts, reported: NodeFacts) -> bool:
-    """Whether the process has data that belongs to its former node, and so must not switch to another node.
-
-    A client's gossip process may have no persistent directory or name, so a client's registrations may follow it within the cluster.
-    """
+    """Whether the process has data that belongs to its former node, and so must not switch to another node."""
     has_data = not setup.roles.isdisjoint({"consensus", "local"}) and setup.gossip is not AddressKind.SOCKET
-    may_follow = not (last.identity.server or reported.identity.server or clusters_differ(last.joined_cluster, reported.joined_cluster))
-    return has_data and not may_follow
+    return has_data and not _may_be_same_client(last, reported)
+
+
+def _may_be_same_client(last: NodeFacts, reported: NodeFacts) -> bool:
+    """A client's gossip process may have no persistent directory or name, so a client's data may follow it within the cluster."""
+    return not (last.identity.server or reported.identity.server or clusters_differ(last.joined_cluster, reported.joined_cluster))

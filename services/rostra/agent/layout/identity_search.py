@@ -10,8 +10,9 @@ import asyncio
 import contextlib
 import logging
 import math
+import os
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from socket import gethostname
 from typing import Final
@@ -25,7 +26,8 @@ from rostra.agent.layout.identity_rules import AddressKind, Decision, NodeFacts,
 from rostra.agent.layout.missing_flags import RESPONSE_TIMEOUT_S, WARNING_INTERVAL_S, advice_to_reach
 from rostra.agent.node.roster import listed_roles
 from rostra.agent.node.sole_roles import SOLE_ROLES, SUCCESSOR, require_role
-from rostra.agent.tokens import AgentTokens
+from rostra.agent.parent import WORKER_VARIABLE
+from rostra.agent.tokens import FILE as TOKEN_FILE
 from rostra.agent.wiring import Wiring
 from rostra.common.access.modes import enforces
 from rostra.common.files.disk_threads import on_disk
@@ -39,7 +41,7 @@ from rostra.common.rpc.targets import UNIX, host_name
 from rostra.config import Loaded, Settings
 from rostra.config.roles import WITHOUT_LISTENER
 from rostra.errors import Conflict, PermissionDenied, RostraError, TooOld, Unavailable, Unsupported
-from rostra.v1.processes_pb2 import GetListRequest, GetListResponse, NodeProcess
+from rostra.v1.processes_pb2 import GetListRequest, GetListResponse, NodeProcess, TokenChange
 from rostra.v1.processes_pb2_grpc import ProcessServiceStub
 from rostra.version import VERSION, is_too_old, too_old_message
 lazy from rostra.agent.admission.catch_up import CatchUp
@@ -87,6 +89,8 @@ class IdentitySearch:
         """Whether gossip has confirmed the facts that the roles are built with."""
         self.is_provisional = False
         """Whether the facts come from the settings alone, so that the node's other roles do not share them."""
+        self.token_changes: Sequence[TokenChange] = ()
+        """Those that gossip knew when it confirmed the facts. The process needs them even if gossip fails before it has started."""
         self._loaded = loaded
         self._settings = loaded.settings
         self._wiring = wiring
@@ -117,7 +121,11 @@ class IdentitySearch:
         while True:
             try:
                 reported, decision = await self.fetch_and_decide()
-                if decision is not Decision.ACCEPT or await self._is_role_free(reported):
+                if decision is not Decision.ACCEPT:
+                    break
+                listed = await self._list_processes() or GetListResponse()
+                if await self._is_role_free(reported):
+                    self.token_changes = listed.token_changes if self.setup.has_own_tokens else ()
                     break
                 self._wiring.reconnect("gossip")
                 await asyncio.sleep(RESPONSE_TIMEOUT_S)
@@ -146,6 +154,8 @@ class IdentitySearch:
             raise RostraError(
                 f"{self._refusal_message(reported)} (-gossip {self._settings.roles.gossip[0]} points to {describe_facts(reported)})"
             )
+        if self._file is not None and rules.is_foreign(self.setup, self._last, reported) and not await self._shares_directory():
+            await on_disk(self._file.with_name(TOKEN_FILE).unlink, missing_ok=True)
         self.wrong_node_timer.reset()
         self.is_confirmed = True
         return reported
@@ -208,6 +218,9 @@ class IdentitySearch:
                 return True
         return False
 
+    async def _shares_directory(self) -> bool:
+        return self._file is not None and await on_disk(_is_directory_of_gossip, self._file.parent, self._settings)
+
     @property
     def _was_refused(self) -> bool:
         return self._refused_timer.elapsed_s is not None
@@ -269,11 +282,10 @@ class IdentitySearch:
     async def _facts_without_gossip(self, configured: Callable[[], Identity]) -> NodeFacts | None:
         """Returns the facts with which the process can start while gossip is down, or None if it must keep waiting."""
         last, acl, roles = self._last, self._settings.acl, self._settings.roles.run
-        if last is not None and self._file is not None:
-            if acl.enabled and rules.lacks_token(self.setup, last, (await on_disk(AgentTokens, acl, self._file.parent)).set_by_api):
-                return None
-            if (last.has_log or "consensus" not in roles) and not rules.contradicted_key(self.setup, last.identity):
-                return last
+        if rules.needs_tokens_from_gossip(self.setup, shares_token_file=acl.token_persistence and await self._shares_directory()):
+            return None
+        if last is not None and (last.has_log or "consensus" not in roles) and not rules.contradicted_key(self.setup, last.identity):
+            return last
         # DNS and the gateway write nothing in the node's name, so any identity will do. Without a token, DNS would deny every service.
         has_token = not acl.enabled or acl.tokens.default or (acl.tokens.dns and roles == ("dns",))
         if WITHOUT_LISTENER.issuperset(roles) and "upstreams.catalog" in self._loaded.given and has_token:
@@ -287,12 +299,15 @@ def stored_facts(file: Path, settings: Settings) -> NodeFacts | None:
     directory = file.parent
     try:
         facts = msgspec.json.decode(file.read_bytes(), type=NodeFacts)
-        shares_directory = settings.roles.gossip[0].startswith(UNIX) and (directory / "gossip.lock").exists()
-        if shares_directory and (directory / "node-id").read_text().strip() != facts.identity.id:
+        if _is_directory_of_gossip(directory, settings) and (directory / "node-id").read_text().strip() != facts.identity.id:
             return None
     except OSError, ValueError, msgspec.DecodeError:
         return None
     return replace(facts, has_log=facts.has_log and not settings.etcd.is_on and (directory / "consensus" / "log.mdb").exists())
+
+
+def _is_directory_of_gossip(directory: Path, settings: Settings) -> bool:
+    return settings.roles.gossip[0].startswith(UNIX) and (directory / "gossip.lock").exists()
 
 
 def setup_of(loaded: Loaded) -> ProcessSetup:
@@ -305,6 +320,7 @@ def setup_of(loaded: Loaded) -> ProcessSetup:
         configured={key: value for key, value in values.items() if key in loaded.given},
         has_node_key=bool(settings.admission.node_key),
         has_log_in_memory=settings.dev and "consensus" in settings.roles.run,
+        has_own_tokens=settings.acl.enabled and WORKER_VARIABLE not in os.environ,
     )
 
 

@@ -23,7 +23,7 @@ from rostra.common.model.processes import ProcessState
 from rostra.common.part import Part
 from rostra.common.rpc.status import error_from_rpc, require_decoded
 from rostra.errors import Conflict, PermissionDenied, RostraError, Timeout
-from rostra.v1.processes_pb2 import NodeProcess, ProcessOrder, ReportRequest, ReportResponse
+from rostra.v1.processes_pb2 import NodeProcess, ProcessOrder, ReportRequest, ReportResponse, TokenChange
 from rostra.v1.processes_pb2_grpc import ProcessServiceStub
 
 log = logging.getLogger("rostra.agent")
@@ -50,6 +50,8 @@ class Link(Part):
         self._silent_s = 0.0
         """The time since the last message from gossip."""
         self._unsent: asyncio.Queue[ReportRequest] = asyncio.Queue(MAX_UNSENT)
+        self._reported_tokens: Sequence[TokenChange] = ()
+        """The token changes that were last sent on the current stream."""
         self._first_attempt_done = asyncio.Event()
         self._is_stopping = False
         self._task: asyncio.Task[None] | None = None
@@ -87,7 +89,7 @@ class Link(Part):
 
     async def _keep_reporting(self) -> None:
         while True:
-            self._unsent, self._silent_s = asyncio.Queue(MAX_UNSENT), 0.0
+            self._unsent, self._silent_s, self._reported_tokens = asyncio.Queue(MAX_UNSENT), 0.0, ()
             call = self._stub.Report()
             failure: RostraError = Timeout()
             try:
@@ -127,8 +129,14 @@ class Link(Part):
         process = self._own.describe()
         if self._is_stopping:
             process.state = ProcessState.STOPPED.value
+        report = ReportRequest(process=process)
+        # Gossip may have missed a change, or lost its directory. A change without a version may be one that gossip has seen undone.
+        tokens = [each for each in self._own.token_changes() if each.version]
+        if tokens != self._reported_tokens:
+            report.token_changes.extend(tokens)
         with contextlib.suppress(asyncio.QueueFull):  # the next report follows soon
-            self._unsent.put_nowait(ReportRequest(process=process))
+            self._unsent.put_nowait(report)
+            self._reported_tokens = tokens
         return process
 
     async def _read(self, call: Any, tasks: StreamTasks) -> None:
@@ -137,7 +145,8 @@ class Link(Part):
         async for message in call:
             self._silent_s = 0.0
             self._own.gossip_heard_at_s = time.time()
-            for token in require_decoded(message).tokens:
+            self._own.merge_tokens(require_decoded(message).token_changes)
+            for token in () if message.token_changes else message.tokens:  # an older gossip sends only these
                 async for _ in self._own.outcomes(ProcessOrder(token=token)):
                     pass
             if message.processes:

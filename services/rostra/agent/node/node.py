@@ -93,8 +93,8 @@ class Node:
         """Sets an agent token in all processes. This process validates and stores it before the others receive it."""
         assert self.own.tokens is not None
         async with self._setting_token:
-            await self.own.tokens.set(slot, secret)
-            outcomes = await self.order(ProcessOrder(token=SetTokenRequest(type=slot, secret=secret)))
+            version = await self.own.tokens.set(slot, secret)
+            outcomes = await self.order(ProcessOrder(token=SetTokenRequest(type=slot, secret=secret), token_version=version))
         if outcomes.missed:
             raise RostraError(f"failed to set the token in these processes of the node: {outcomes.missed_text}")
 

@@ -25,7 +25,7 @@ from rostra.config import Settings
 from rostra.config.addresses.machine import is_unspecified, this_machine
 from rostra.errors import BadRequest, RostraError, Unsupported
 from rostra.v1.agent_pb2 import ReloadResponse, StatGroup, StreamLogsRequest, StreamLogsResponse
-from rostra.v1.processes_pb2 import DnsOutcome, NodeProcess, OrderOutcome, ProcessDisk, ProcessOrder
+from rostra.v1.processes_pb2 import DnsOutcome, NodeProcess, OrderOutcome, ProcessDisk, ProcessOrder, TokenChange
 from rostra.version import VERSION
 lazy from rostra.agent.tokens import AgentTokens
 lazy from rostra.consensus.service.engine import Engine
@@ -142,6 +142,13 @@ class OwnProcess:
                 listed.about = listed.details = ""
         return process
 
+    def token_changes(self) -> list[TokenChange]:
+        return self.tokens.changes() if self.tokens is not None else []
+
+    def merge_tokens(self, changes: Sequence[TokenChange]) -> bool:
+        """Applies the token changes that another process knows. Returns whether any was new."""
+        return bool(changes) and self.tokens is not None and self.tokens.merge(changes)
+
     @property
     def is_leaving(self) -> bool:
         """Whether this process has been notified that the node is leaving."""
@@ -176,7 +183,7 @@ class OwnProcess:
                 applied, needs_restart = await self._reload()
                 return OrderOutcome(reload=ReloadResponse(applied=applied, needs_restart=needs_restart))
             case "token" if self.tokens is not None:
-                await self.tokens.follow(order.token.type, order.token.secret)
+                await self.tokens.follow(order.token.type, order.token.secret, order.token_version)
             case "token":
                 if {"dns", "gateway"}.intersection(self.roles):
                     raise Unsupported("its configuration has no acl block")

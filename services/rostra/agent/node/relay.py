@@ -267,7 +267,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
 
     async def GetList(self, request: GetListRequest, context: Any) -> GetListResponse:  # noqa: N802
         age_ms = round((time.monotonic() - self._started_at) * 1000) if self._awaits_cluster else None
-        return GetListResponse(processes=self.processes(), new_for_ms=age_ms)
+        return GetListResponse(processes=self.processes(), new_for_ms=age_ms, token_changes=self._own.token_changes())
 
     async def Relay(self, request: RelayRequest, context: Any) -> AsyncIterator[RelayResponse]:  # noqa: N802
         kind = request.order.WhichOneof("kind")
@@ -328,6 +328,9 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                 if not process_id and (refusal := self._refusal(process)):
                     stream.refusal = refusal
                     return
+                if self._own.merge_tokens(request.token_changes):
+                    for each in self._streams.values():
+                        each.send(self._list_with_tokens())
                 if process.state == ProcessState.STOPPED.value:
                     final_state = (ProcessState.STOPPED, "it was stopped")
                     return
@@ -397,12 +400,16 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         if process_id in self._streams:
             self._drop_stream(process_id, "its connection was lost")
         self._streams[process_id] = stream
-        of_api = self._own.tokens.set_by_api if self._own.tokens is not None else {}
         processes = self.processes()
-        stream.send(ReportResponse(processes=processes, tokens=[SetTokenRequest(type=slot, secret=of_api[slot]) for slot in of_api]))
+        stream.send(self._list_with_tokens())
         for order_id, order in self._orders.items():
             if order.is_streaming:
                 self._forward(order_id, next(each for each in processes if each.id == process_id))
+
+    def _list_with_tokens(self) -> ReportResponse:
+        secrets = self._own.tokens.overriding if self._own.tokens is not None else {}
+        tokens = [SetTokenRequest(type=slot, secret=secret) for slot, secret in secrets.items()]
+        return ReportResponse(processes=self._roster.processes, tokens=tokens, token_changes=self._own.token_changes())
 
     def _drop_stream(self, process_id: str, reason: str) -> None:
         self._streams.pop(process_id).send(None)

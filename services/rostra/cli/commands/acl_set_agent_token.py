@@ -24,8 +24,8 @@ def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "acl set-agent-token",
         """
-        Sets one of the agent's own tokens. An empty TOKEN clears it. The token persists across restarts only with the setting
-        acl.enable_token_persistence. TYPE is one of:
+        Sets one of the agent's own tokens. An empty TOKEN clears it. The change survives reloads and restarts, until that token
+        is changed in the configuration. TYPE is one of:
 
             default      for requests and DNS queries without a token, and as the fallback for the types below
 

@@ -58,8 +58,8 @@ ACL = (
         "Prevent servers from fetching auth method keys from other hosts over plain HTTP.", field="acl.require_https_for_jwks",
         why="Consul does not have this setting"),
     Key(WORKS, "acl.enable_key_list_policy", BOOL, False, "Require the list permission to list keys.", field="acl.key_list_policy"),
-    Key(WORKS, "acl.enable_token_persistence", BOOL, False, "Store agent tokens that were set through the API in the data directory.",
-        field="acl.token_persistence"),
+    Key(WORKS, "acl.enable_token_persistence", BOOL, True, "Store agent tokens that were set through the API in the data directory.",
+        field="acl.token_persistence", why="in Consul, the default is false, so a replaced token returns at a restart"),
     *(Key(HARMLESS, f"acl.{name}_ttl", DURATION, 30.0, f"How long {what} are cached.", note=NO_CACHE)
       for name, what in (("token", "tokens"), ("policy", "policies"), ("role", "roles"))),
     Key(HARMLESS, "acl.disabled_ttl", DURATION, 120.0, "Interval for checking whether access control is enabled.", note=NO_CACHE),

@@ -111,20 +111,17 @@ def test_a_raft_log_keeps_its_node_id_only_beside_its_own_gossip(setup, known, r
 
 
 @pytest.mark.parametrize(
-    ("setup", "set_by_api", "stored", "lacks"),
+    ("setup", "has_own_tokens", "shares_token_file", "needs"),
     [
-        (DNS, "default", "", True),
-        (DNS, "dns", "", True),
-        (DNS, "dns", "dns", False),
-        (DNS, "agent replication", "", False),
-        (replace(DNS, roles=frozenset({"gateway"})), "agent_recovery", "", True),
-        (replace(DNS, roles=frozenset({"gateway"})), "agent dns", "", False),
-        (GATEWAY, "agent", "default", True),
-        (CONSENSUS, "default", "", False),
+        (DNS, True, False, True),
+        (GATEWAY, True, False, True),
+        (DNS, True, True, False),
+        (DNS, False, False, False),
+        (CONSENSUS, True, False, False),
     ],
 )
-def test_a_process_needs_only_the_tokens_that_it_uses(setup, set_by_api, stored, lacks):
-    assert rules.lacks_token(setup, replace(OWN, token_slots=tuple(set_by_api.split())), stored.split()) is lacks
+def test_a_process_that_serves_with_tokens_gets_them_from_gossip_or_its_file(setup, has_own_tokens, shares_token_file, needs):
+    assert rules.needs_tokens_from_gossip(replace(setup, has_own_tokens=has_own_tokens), shares_token_file=shares_token_file) is needs
 
 
 @pytest.mark.parametrize(

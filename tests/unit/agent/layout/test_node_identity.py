@@ -52,6 +52,7 @@ class Peer:
     def __init__(self, status):
         self.status = status
         self.new_for_ms = 0
+        self.token_changes = []
         self.refused_ids = set()
         self.role_requests = 0
 
@@ -61,7 +62,7 @@ class Peer:
             responses = {
                 "GetStatus": self.status,
                 "ListMembers": ListMembersResponse(),
-                "GetList": GetListResponse(new_for_ms=self.new_for_ms),
+                "GetList": GetListResponse(new_for_ms=self.new_for_ms, token_changes=self.token_changes),
                 "Check": HealthCheckResponse(status=HealthCheckResponse.SERVING),
             }
             response = responses[path.rpartition("/")[2]]
@@ -128,9 +129,9 @@ async def ends(task, within_s=2 * GOSSIP_WAIT_S):
 @in_virtual_time
 async def test_a_process_stores_what_its_next_start_needs(tmp_path, role, servers):
     process = Process(tmp_path, role)
-    await process.start(SimpleNamespace(set_by_api={"dns": "secret"}), SimpleNamespace(live_servers=lambda: SERVERS))
+    await process.start(servers=SimpleNamespace(live_servers=lambda: SERVERS))
     stored = stored_facts(process.file)
-    assert stored == NodeFacts(NODE, token_slots=("dns",), servers=servers, cluster="ours", seen_at_s=stored.seen_at_s, writer_id="this")
+    assert stored == NodeFacts(NODE, servers=servers, cluster="ours", seen_at_s=stored.seen_at_s, writer_id="this")
     assert process.own.pinned_cluster() == "ours"
 
 
@@ -236,12 +237,12 @@ async def test_a_process_waits_for_its_role_and_with_an_older_log_for_the_return
         ("local -catalog=catalog", None, None),
         ("consensus", NodeFacts(NODE, has_log=True), NODE),
         ("consensus", NodeFacts(NODE), None),
-        (f"dns -catalog=catalog {DEFAULT_TOKEN}", NodeFacts(NODE, token_slots=("default",)), None),
-        (f"gateway -catalog=catalog {DEFAULT_TOKEN}", NodeFacts(NODE, token_slots=("default",)), None),
-        (f"gateway -catalog=catalog {DEFAULT_TOKEN}", NodeFacts(NODE, token_slots=("agent",)), NODE),
+        (f"dns -catalog=catalog {DEFAULT_TOKEN}", NodeFacts(NODE), None),
+        (f"gateway -catalog=catalog {DEFAULT_TOKEN}", NodeFacts(NODE), None),
+        (f"local {DEFAULT_TOKEN}", NodeFacts(NODE), None),
         ("dns -catalog=catalog", None, CONFIGURED),
         ("dns -catalog=catalog -hcl=acl{enabled=true}", None, None),
-        (f"gateway -catalog=catalog {DEFAULT_TOKEN}", None, CONFIGURED),
+        (f"gateway -catalog=catalog {DEFAULT_TOKEN}", None, None),
     ],
 )
 @in_virtual_time
@@ -287,11 +288,19 @@ async def test_a_cluster_that_ran_beside_the_own_one_is_no_rebuilt_one(tmp_path,
 
 
 @in_virtual_time
-async def test_a_replaced_token_is_noted_before_the_change_is_acknowledged(tmp_path):
-    process, tokens = Process(tmp_path, "dns"), AgentTokens(loaded("dns", DEFAULT_TOKEN).settings.acl, None)
+async def test_a_process_has_the_tokens_of_gossip_before_it_starts():
+    process, tokens = Process(None, "dns", DEFAULT_TOKEN), AgentTokens(loaded("dns", DEFAULT_TOKEN).settings.acl, None)
+    process.peer.token_changes = [{"type": "default", "secret": "new", "version": 1}]
     await process.start(tokens)
-    await tokens.follow("default", "new")
-    assert stored_facts(process.file).token_slots == ("default",)
+    assert tokens.for_requests == "new"
+
+
+@pytest.mark.parametrize(("former", "is_kept"), [(NODE, True), (Identity("other", "other-id", "dc1", server=True), False)])
+@in_virtual_time
+async def test_the_tokens_in_the_directory_of_another_server_are_dropped(tmp_path, former, is_kept):
+    (file := tmp_path / "acl-tokens.json").write_text('{"default":"theirs"}')
+    await Process(tmp_path, "dns", DEFAULT_TOKEN, stored=NodeFacts(former)).find()
+    assert file.exists() is is_kept
 
 
 @pytest.mark.parametrize(("role", "engine"), [("local", None), ("consensus", SimpleNamespace(view=SimpleNamespace(cluster_id="ours")))])
