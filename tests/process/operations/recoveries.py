@@ -1,5 +1,6 @@
 """Plays ``MODE STEP...`` as ``steps`` does, with the steps that follow a message's advice, and those in which a service must recover."""
 
+import json
 import re
 import shutil
 import signal
@@ -18,6 +19,7 @@ from .outage import FAILOVER_S
 CACHED_S = 30
 """As CoreDNS caches a name in Kubernetes."""
 FORGOTTEN_S = 35
+OLDER_LOG = "newer Raft log"
 HEARD_AGAIN_S = 10
 LONGER_THAN_A_STALE_NAME_S = 25
 FORGET_CLUSTER = "stop the server's processes, delete gossip/lan.peers from gossip's data directory, and start them again"
@@ -307,14 +309,11 @@ class Recoveries(steps.Procedures):
 
     def forgotten(self, role):
         own, forgotten = self.own, self._forget(role)
-        throughout(own, FORGOTTEN_S)
         own[role].remove(signal.SIGTERM)
-        own.until(
-            lambda: re.search("waiting for the other to return|listening", forgotten.output), "the forgotten container sees the free role"
-        )
+        own.logs(forgotten, "listening" if role == "gateway" else OLDER_LOG)
         own.replace(role)
         own.serves()
-        assert "listening" not in forgotten.output
+        assert role == "gateway" or "listening" not in forgotten.output
         forgotten.remove(signal.SIGTERM)
 
     def slow_replacement(self, role):
@@ -327,7 +326,7 @@ class Recoveries(steps.Procedures):
         own[role].remove(signal.SIGTERM)
         own.use(successor)
         own.logs(successor, "listening")
-        assert "waiting for the other to return" not in successor.output
+        assert OLDER_LOG not in successor.output
 
     def switch_back(self):
         """A blue-green deployment returns to its former gateway, which has waited for long."""
@@ -343,15 +342,14 @@ class Recoveries(steps.Procedures):
     def rollback(self, role):
         """The operator wants the old container, and follows its advice."""
         own, old = self.own, self._forget(role)
-        throughout(own, FORGOTTEN_S)
         own.value = own.registered_at = None
         own[role].remove(signal.SIGTERM)
-        own.logs(old, "to take over now, restart this process")
-        old.stop(signal.SIGTERM)
-        old.start()
+        own.logs(old, "peers.json")
+        assert "listening" not in old.output
+        peer = {"id": (own["gossip"].volume / "node-id").read_text().strip(), "address": f"{old.address}:8300"}
+        (old.volume / "consensus/peers.json").write_text(json.dumps([peer]))
         own.use(old)
         own.logs(old, "listening")
-        assert old.output.count("waiting for the other to return") == 1
 
 
 def main():

@@ -50,7 +50,7 @@ FIXED = [
     "one: restore leave, restore leave_without_consensus, healthy_leave, real_volume_returns",
     "secure one: new_node_key, healthy_leave, forgotten consensus, restore",
     "one: cached_gossip_name, restart_without_gateway, slow_replacement consensus, switch_back",
-    "one: forgotten consensus, rollback consensus",
+    "one: forgotten gateway, forgotten consensus, rollback consensus",
     pytest.param("etcd: move gossip, double consensus, etcd_rollback", marks=pytest.mark.interop("etcd")),
 ]
 
