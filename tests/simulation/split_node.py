@@ -214,7 +214,7 @@ class SimulatedNode:
                 log.parent.mkdir()
                 log.write_text(identity.id)
             assert log.read_text() == identity.id, "consensus has opened its Raft log under another node ID"
-        return SimpleNamespace(view=SimpleNamespace(cluster_id=CLUSTER))
+        return SimpleNamespace(view=SimpleNamespace(cluster_id=CLUSTER), state_machines=SimpleNamespace(has_primary=True))
 
 
 async def play(root, layout, steps, gossip_address, *, spans_hosts):

@@ -85,11 +85,13 @@ class LocalRole:
         on_service_change: Callable[[], None] = lambda: None,
         before_sync: Callable[[], Awaitable[None]] | None = None,
         before_repair: Callable[[], Awaitable[None]] | None = None,
+        before_write: Callable[[], None] = lambda: None,
     ) -> None:
         """``own`` are the built-in services. ``tokens`` are the agent's own tokens, and the ``Callers`` object resolves the token of a
         request; both are None if access control is off. ``population`` returns the number of agents, or 0 if it is unknown. ``has_left``
         returns whether the node has left the cluster. ``on_service_change`` is called just before a service changes. ``before_sync`` is
-        awaited before the first sync with the catalog, and ``before_repair`` whenever a full comparison finds differences."""
+        awaited before the first sync with the catalog, and ``before_repair`` whenever a full comparison finds differences.
+        ``before_write`` is as for ``LocalStore``."""
         self._has_left = has_left
         self._settings = settings
         state = LocalState(
@@ -104,7 +106,7 @@ class LocalRole:
         schedule_write = self._writes.schedule
         self._driver = LocalDriver(
             state=state,
-            store=LocalStore(settings.directory),
+            store=LocalStore(settings.directory, before_write),
             ttl_states=TtlStates(settings.directory / "ttl" if settings.directory is not None else None, schedule=schedule_write),
             results=StoredResults(settings.directory / "results" if settings.directory is not None else None, boot_id(), schedule_write),
             tag_file=TagFile(settings.directory, schedule_write),

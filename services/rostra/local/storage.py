@@ -15,7 +15,7 @@ import errno
 import hashlib
 import logging
 import os
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -51,9 +51,10 @@ _CORRUPT: Final = (
 
 class LocalStore:
     """The file ``registrations.mdb`` in ``directory``. Only one process at a time may open it. If ``directory`` is None, nothing is
-    stored."""
+    stored. ``before_write`` is called before each write, in its thread, and may raise ``OSError``."""
 
-    def __init__(self, directory: Path | None) -> None:
+    def __init__(self, directory: Path | None, before_write: Callable[[], None] = lambda: None) -> None:
+        self._before_write = before_write
         self._path = directory / "registrations.mdb" if directory is not None else None
         self._environment: lmdb.Environment | None = None
         self._failure = ""
@@ -98,6 +99,7 @@ class LocalStore:
             free = os.statvfs(self._path.parent)
             if free.f_bavail * free.f_frsize < RESERVE_BYTES:
                 raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+            self._before_write()
             if self._environment is None:
                 self._environment = lmdb.open(str(self._path), subdir=False, map_size=MAP_SIZE, mode=0o600)
             with self._environment.begin(write=True) as transaction:

@@ -159,6 +159,7 @@ EXPECTED = {
     "roles.json": Starts("failed to read the node's process list"),
     "lock-history.json": Starts("failed to read the lock history"),
     "*.identity": Starts(),
+    "*.generation": Starts("failed to read the generation"),
     "*.lock": Starts(),
     "*.turn": Starts(),
     "*.mdb-lock": Starts(),

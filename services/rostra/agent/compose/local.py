@@ -15,7 +15,8 @@ from msgspec.structs import asdict
 from rostra.agent.compose.views import Views
 from rostra.agent.context import ProcessContext, Service
 from rostra.agent.control import Control
-from rostra.agent.node.sole_roles import wait_while_replaced
+from rostra.agent.node.own import OwnProcess
+from rostra.agent.node.sole_roles import wait_for_successor, wait_while_replaced
 from rostra.agent.tls.contexts import AgentTls
 from rostra.common.files.shared_directory import is_inside_consul_directory
 from rostra.common.model.servers import consul_service
@@ -67,9 +68,8 @@ def build(process: ProcessContext, members: GossipClient, views: Views, control:
         has_left=lambda: control.is_leaving,
         on_service_change=count_change,
         before_sync=partial(wait_until_writable, process, hub) if process.identity.server else None,
-        before_repair=None
-        if process.wiring.is_here("gossip")
-        else partial(wait_while_replaced, process.wiring.channel("gossip"), control.node.own.describe(), lambda: hub.is_on_fallback),
+        before_repair=None if process.wiring.is_here("gossip") else partial(_wait_for_own_turn, process, control.node.own, views),
+        before_write=partial(_claim_generation, control.node.own),
     )
     hub.callers.listen(count_change)  # the service list is filtered by token, so changed permissions change it
     count_change()
@@ -99,6 +99,18 @@ def build_watches(
         watches, helpers = Watches(process.settings.watches, private.connect), [private]
     process.reloader.register(lambda new: new.watches, apply=watches.reload, always=True)
     return Service(role=watches, parts=(*helpers, watches))
+
+
+async def _wait_for_own_turn(process: ProcessContext, own: OwnProcess, views: Views) -> None:
+    """Blocks while the node's entries in the catalog may belong to another local process."""
+    if "local" in own.stores:
+        await wait_for_successor(own.stores["local"])
+    await wait_while_replaced(process.wiring.channel("gossip"), own.describe(), own.stores, lambda: views.hub.is_on_fallback)
+
+
+def _claim_generation(own: OwnProcess) -> None:
+    if "local" in own.stores:
+        own.stores["local"].claim()
 
 
 def _settings(process: ProcessContext, sources: list[Source]) -> LocalSettings:

@@ -69,6 +69,7 @@ class NodeIdentity(Part):
         cluster's."""
         self._control, self._own = control, control.node.own
         self._own.pinned_cluster = self.cluster
+        self._own.stores = self.search.stores
         self._servers, self._engine = servers, engine
         if tokens is not None:
             tokens.merge(self.search.token_changes)
@@ -82,6 +83,7 @@ class NodeIdentity(Part):
 
     async def run(self) -> None:
         """Keeps comparing the facts with gossip's. Returns if they have changed, which stops the process. Raises ``TooOld``."""
+        yields_until = asyncio.get_running_loop().time() + rules.YIELD_FOR_S
         while True:
             if self._is_in_contact:
                 self._seen_at_s = self._own.gossip_heard_at_s
@@ -95,10 +97,12 @@ class NodeIdentity(Part):
                     pass
             if self.search.is_confirmed and not self.has_changed:
                 self._check_log()
+            await self._claim_generations(yields_until)
             await self._store()
             if self.has_changed:
                 return
-            await (next_round() if self.search.is_confirmed else asyncio.sleep(RETRY_DELAY_S))
+            must_claim = self._facts.has_log and any(not each.has_claimed for role, each in self.search.stores.items() if role != "local")
+            await (next_round() if self.search.is_confirmed and not must_claim else asyncio.sleep(RETRY_DELAY_S))
 
     async def stop(self) -> None:
         if self._control.is_leaving:
@@ -159,6 +163,18 @@ class NodeIdentity(Part):
         self._facts = replace(self._facts, has_log=bool(log_cluster))
         self._own.log_node_id = self._facts.identity.id if log_cluster else ""
 
+    async def _claim_generations(self, yields_until: float) -> None:
+        """Claims the generations that are due. The local role also claims its own before its first write."""
+        for role, store in self.search.stores.items():
+            if role == "local":
+                is_due = not store.generation.id and self._is_in_contact and asyncio.get_running_loop().time() >= yields_until
+            else:  # a copy that no catalog uses has no newer writes than the original
+                engine = self._engine
+                is_due = self._facts.has_log and engine is not None and (not store.generation.id or engine.state_machines.has_primary)
+            if is_due and not store.has_claimed:
+                with contextlib.suppress(OSError):  # the next round tries again
+                    await on_disk(store.claim)
+
     async def _store(self) -> None:
         servers = self._servers
         async with self._writing:
@@ -166,7 +182,6 @@ class NodeIdentity(Part):
                 self._facts,
                 # The local role stores no servers, because only gossip can detect that its directory is a copy of a live node's.
                 servers=() if servers is None or self._wiring.is_here("local") else servers.live_servers(),
-                writer_id=self._own.id,
             )
             if self._file is not None and self.search.is_confirmed and facts != self._stored:
                 with contextlib.suppress(OSError):  # a full disk must not stop the process

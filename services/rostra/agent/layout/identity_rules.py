@@ -9,7 +9,7 @@ key* is a private key that all processes of one server share.
 """
 
 import enum
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from typing import Final
 
 from msgspec import Struct
@@ -25,11 +25,8 @@ STALE_NAME_S: Final = 15.0
 
 A running process waits equally long before it adopts a new node ID, because consensus may restore gossip's former ID.
 """
-FORGOTTEN_AFTER_S: Final = 30.0
-"""A consensus process with an older log that has waited this long for its role was probably left running by mistake ("forgotten"), rather
-than started for a rollback."""
-RESTART_GRACE_S: Final = 60.0
-"""How long such a process waits before taking a free role, so that the process with the current log can restart."""
+YIELD_FOR_S: Final = 60.0
+"""How long a local process without the current registrations yields to one that has them, unless it accepts a registration first."""
 _ROLES_WITH_TOKENS: Final = frozenset({"dns", "gateway", "local"})
 
 
@@ -49,8 +46,6 @@ class NodeFacts(Struct, frozen=True):
     """The cluster that a client has joined. Clients do not pin it."""
     seen_at_s: float = 0.0
     """The last known Unix time at which gossip still reported ``cluster``."""
-    writer_id: str = ""
-    """The ID of the process that stored these facts, which was the last to use the directory."""
 
 
 class AddressKind(enum.Enum):
@@ -203,23 +198,6 @@ def may_have_predecessor(last: NodeFacts | None, reported: NodeFacts, *, was_ref
     """Whether another process may still run this one's sole role, without having reconnected to a gossip process that just started."""
     is_new_in_old_cluster = last is None and bool(reported.cluster)
     return was_refused or (has_missed_gossip and is_new_in_old_cluster)
-
-
-def has_older_log(last: NodeFacts | None, running_ids: Collection[str]) -> bool:
-    """Whether a refused process has a Raft log that was not copied from a running process, and so may lack acknowledged writes.
-
-    Facts that were stored without a ``writer_id`` never count as older.
-    """
-    return last is not None and last.has_log and last.writer_id not in ("", *running_ids)
-
-
-def may_take_free_role(refused_for_s: float, free_for_s: float, *, has_older_log: bool) -> bool:
-    """Whether the process may take its sole role, now that it is free.
-
-    ``refused_for_s`` is how long another process had the role, and ``free_for_s`` how long it has been free since.
-    """
-    may_be_forgotten = has_older_log and refused_for_s >= FORGOTTEN_AFTER_S
-    return not may_be_forgotten or free_for_s >= RESTART_GRACE_S
 
 
 def awaits_cluster(setup: ProcessSetup, known: NodeFacts, reported: NodeFacts) -> bool:

@@ -12,7 +12,7 @@ import logging
 import math
 import os
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from socket import gethostname
 from typing import Final
@@ -24,6 +24,7 @@ from msgspec.structs import replace
 from rostra.agent.layout import identity_rules as rules
 from rostra.agent.layout.identity_rules import AddressKind, Decision, NodeFacts, ProcessSetup, RebuildEvidence, Relation
 from rostra.agent.layout.missing_flags import RESPONSE_TIMEOUT_S, WARNING_INTERVAL_S, advice_to_reach
+from rostra.agent.node.generations import Generation, Store, generations_from_proto
 from rostra.agent.node.roster import listed_roles
 from rostra.agent.node.sole_roles import SOLE_ROLES, SUCCESSOR, require_role
 from rostra.agent.parent import WORKER_VARIABLE
@@ -51,6 +52,10 @@ log = logging.getLogger("rostra.agent")
 RETRY_DELAY_S: Final = 0.25
 CHECK_NAME: Final = "check that this name is unique on the network"
 TO_ACCEPT_LOG: Final = f"To return to the cluster of this directory, {FORGET_CLUSTER}"
+REPLACED_LOG: Final = (
+    "Remove this process. To use it instead of the other one, give it an empty data directory if other servers have the log. "
+    "On the only server, write consensus/peers.json to roll back to this log, which loses the later writes"
+)
 
 
 class StaleName(Unavailable):
@@ -91,18 +96,17 @@ class IdentitySearch:
         """Whether the facts come from the settings alone, so that the node's other roles do not share them."""
         self.token_changes: Sequence[TokenChange] = ()
         """Those that gossip knew when it confirmed the facts. The process needs them even if gossip fails before it has started."""
+        roles = SOLE_ROLES.intersection(loaded.settings.roles.run) - ({"consensus"} if loaded.settings.etcd.is_on else set())
+        self.stores = {role: Store(role, None if file is None else file.parent) for role in roles}
         self._loaded = loaded
         self._settings = loaded.settings
         self._wiring = wiring
         self._file = file
         self._last: NodeFacts | None = None
         """The facts of the previous run, if they are known."""
-        self._refused_timer = Stopwatch()
-        """Runs from the time that another process was first found to have the sole role."""
-        self._free_timer = Stopwatch()
-        """Runs while no other process has the sole role."""
-        self._has_older_log = False
-        """The result of ``has_older_log`` at the first refusal."""
+        self._was_refused = False
+        """Whether another process was found to have the sole role."""
+        self._has_reported_replaced_log = False
         self._has_missed_gossip = False
         """Whether a query to gossip has failed since this process started."""
 
@@ -114,6 +118,8 @@ class IdentitySearch:
         clock = asyncio.get_running_loop().time
         started_at, warned_at = clock(), -math.inf
         self._last = None if self._file is None else await on_disk(stored_facts, self._file, self._settings)
+        for role, store in self.stores.items():
+            await on_disk(store.load, has_data=self._last is not None and (role == "local" or self._last.has_log))
         catch_up = None
         # A process with its own directory may have missed a rotation of the cluster secrets, and must fetch them before gossip trusts it.
         if self._settings.admission.is_apart:
@@ -124,7 +130,7 @@ class IdentitySearch:
                 if decision is not Decision.ACCEPT:
                     break
                 listed = await self._list_processes() or GetListResponse()
-                if await self._is_role_free(reported):
+                if await self._is_role_free(reported, generations_from_proto(listed.generations)):
                     self.token_changes = listed.token_changes if self.setup.has_own_tokens else ()
                     break
                 self._wiring.reconnect("gossip")
@@ -132,9 +138,10 @@ class IdentitySearch:
                 continue
             except TooOld:
                 raise
+            except OSError as error:
+                raise RostraError(f"cannot take over with the data in {error.filename}: {error.strerror}") from None
             except RostraError as error:
                 self._has_missed_gossip = True
-                self._free_timer.reset()
                 has_responded = isinstance(error, StaleName)
                 about = {"at": ", ".join(self._settings.roles.gossip), "reason": unquote(str(error))}
             may_start = rules.may_start_without_gossip(clock() - started_at, self.wrong_node_timer.elapsed_s, was_refused=self._was_refused)
@@ -221,10 +228,6 @@ class IdentitySearch:
     async def _shares_directory(self) -> bool:
         return self._file is not None and await on_disk(_is_directory_of_gossip, self._file.parent, self._settings)
 
-    @property
-    def _was_refused(self) -> bool:
-        return self._refused_timer.elapsed_s is not None
-
     async def _does_only_gossip_enforce(self, identity: Identity) -> bool:
         """Whether the gossip process enforces ACLs although this process lacks the ``acl`` block."""
         if self._settings.acl.enabled:
@@ -235,8 +238,8 @@ class IdentitySearch:
             return True
         return any(each.name == identity.name and enforces(each.tags) for each in members)
 
-    async def _is_role_free(self, reported: NodeFacts) -> bool:
-        """Whether this process may take its sole roles now. True if it has none."""
+    async def _is_role_free(self, reported: NodeFacts, latest: Mapping[str, Generation]) -> bool:
+        """Whether this process may take its sole roles now. True if it has none. Raises ``OSError``."""
         if not (roles := SOLE_ROLES.intersection(self._settings.roles.run)):
             return True
         defers_to_predecessor = rules.may_have_predecessor(
@@ -244,26 +247,33 @@ class IdentitySearch:
         )
         # Gossip refuses the ID ``SUCCESSOR`` just after its own start, so that a predecessor has time to reconnect.
         process = NodeProcess(id=SUCCESSOR if defers_to_predecessor else "first", roles=roles, version=VERSION, host=gethostname())
+        # The generations of another node or cluster say nothing about this directory.
+        is_same_node = rules.compare_nodes(self.setup, self._last or reported, reported) in (Relation.SAME, Relation.NEW_ID)
+        for role in self.stores.keys() & latest.keys() if is_same_node else ():
+            await on_disk(self.stores[role].compare, latest[role])
         try:
-            await require_role(self._wiring.unaddressed("gossip"), process)
+            await require_role(self._wiring.unaddressed("gossip"), process, self.stores if is_same_node else {})
         except Conflict as error:
             if not self._was_refused:
                 log.warning("waiting for the previous process to stop", extra={"reason": error})
-                if (listed := await self._list_processes()) is not None:
-                    self._has_older_log = rules.has_older_log(self._last, [each.id for each in listed.processes])
-            self._refused_timer.start()
-            self._free_timer.reset()
+            self._was_refused = True
             return False
-        has_just_become_free = self._free_timer.elapsed_s is None
-        self._free_timer.start()
-        free_for_s = self._free_timer.elapsed_s or 0
-        may_take = rules.may_take_free_role(
-            (self._refused_timer.elapsed_s or 0) - free_for_s, free_for_s, has_older_log=self._has_older_log
-        )
-        if has_just_become_free and not may_take:
-            about = {"seconds": rules.RESTART_GRACE_S, "advice": "to take over now, restart this process"}
-            log.warning("the other process has stopped, but this one has older data: waiting for the other to return", extra=about)
-        return may_take
+        for role in () if is_same_node else self.stores:
+            await on_disk(self.stores[role].adopt, latest.get(role, Generation()))
+        return await self._may_use_log()
+
+    async def _may_use_log(self) -> bool:
+        """Whether the Raft log is current, or the operator has asked to roll back to it. True without a log."""
+        store = self.stores.get("consensus")
+        if store is None or not store.is_replaced or self._file is None:
+            return True
+        if await on_disk((self._file.parent / "consensus" / "peers.json").exists):
+            await on_disk(store.claim)
+            return True
+        if not self._has_reported_replaced_log:
+            self._has_reported_replaced_log = True
+            log.error("not starting: another process has a newer Raft log", extra={"advice": REPLACED_LOG})
+        return False
 
     def _refusal_message(self, reported: NodeFacts) -> str:
         if not (key := rules.contradicted_key(self.setup, reported.identity)):
@@ -282,6 +292,8 @@ class IdentitySearch:
     async def _facts_without_gossip(self, configured: Callable[[], Identity]) -> NodeFacts | None:
         """Returns the facts with which the process can start while gossip is down, or None if it must keep waiting."""
         last, acl, roles = self._last, self._settings.acl, self._settings.roles.run
+        if any(store.is_replaced for store in self.stores.values()):
+            return None
         if rules.needs_tokens_from_gossip(self.setup, shares_token_file=acl.token_persistence and await self._shares_directory()):
             return None
         if last is not None and (last.has_log or "consensus" not in roles) and not rules.contradicted_key(self.setup, last.identity):

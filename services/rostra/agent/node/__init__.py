@@ -7,6 +7,7 @@ Every process keeps a stream to the gossip process, which lists them all and rel
 ``relay``         the gossip end of these streams: forwards orders, and announces which of the node's roles are down
 ``roster``        the relay's list of processes
 ``sole_roles``    checks with gossip whether another process already runs consensus or local
+``generations``   keeps a replaced consensus or local process from returning with old data
 ``isolation``     decides when the node announces by gossip that it cannot reach a server
 ``hosts``         the addresses at which a server announces the ports of its other processes
 ``node``          the commands that apply to the whole node, and NodeService

@@ -9,11 +9,13 @@ import contextlib
 import logging
 import time
 from collections.abc import AsyncIterator, Sequence
+from functools import partial
 from typing import Any, Final
 
 from grpc import aio
 
 from rostra.agent.housekeeping import ROUND_INTERVAL_S
+from rostra.agent.node.generations import generations_of
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.roster import MAX_SILENT_TICKS
 from rostra.common.loop.beats import next_beat
@@ -65,6 +67,8 @@ class Link(Part):
         return listed or [_with_unknown_state(NodeProcess(name="gossip", roles=["gossip"]), self._failure), own]
 
     async def start(self) -> None:
+        for store in self._own.stores.values():
+            store.on_claim = partial(asyncio.get_running_loop().call_soon_threadsafe, self._report)
         self._task = asyncio.create_task(self._keep_reporting(), name="reports to gossip")
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(self._first_attempt_done.wait(), FIRST_RESPONSE_TIMEOUT_S)
@@ -129,7 +133,7 @@ class Link(Part):
         process = self._own.describe()
         if self._is_stopping:
             process.state = ProcessState.STOPPED.value
-        report = ReportRequest(process=process)
+        report = ReportRequest(process=process, generations=generations_of(self._own.stores))
         # Gossip may have missed a change, or lost its directory. A change without a version may be one that gossip has seen undone.
         tokens = [each for each in self._own.token_changes() if each.version]
         if tokens != self._reported_tokens:

@@ -6,10 +6,11 @@ An *order* is a command that another process of the node sends through the gossi
 import asyncio
 import os
 import socket
-from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing
 from typing import Final
 
+from rostra.agent.node.generations import Store
 from rostra.agent.node.metrics import own_metrics
 from rostra.agent.node.roster import MAX_DESCRIPTION_BYTES, listed_roles
 from rostra.agent.process import Listener, Role
@@ -73,6 +74,8 @@ class OwnProcess:
         """Returns the only cluster ID that this process accepts, or an empty string for any."""
         self.log_node_id = ""
         """The node ID, if this process has a Raft log."""
+        self.stores: Mapping[str, Store] = {}
+        """The generations of this process's data, by role. Empty in the gossip process."""
         self.engine: Engine | None = None
         self.leave_raft: Callable[[], Awaitable[bool]] | None = None
         """Removes the server from Raft, and returns whether it is still a member. Set only in the process with consensus."""

@@ -10,6 +10,7 @@ The file ``roles.json`` keeps this state across restarts of gossip:
 
 - The roles of the other processes, so that one that fails to start after a power cut is still reported as missing.
 - Their hosts. Otherwise autopilot would change the server's address at each start of gossip.
+- The latest generations of their data (see ``generations``).
 - If local shares the data directory, the machine's boot ID, because check results are invalid after a reboot.
 - Otherwise, the address at which local reached gossip, because local takes longer to find a new one.
 
@@ -30,6 +31,7 @@ import msgspec
 
 from rostra.agent.departure import LEAVE_TIMEOUT_S
 from rostra.agent.housekeeping import next_round
+from rostra.agent.node.generations import Generation, LatestGenerations, generations_from_proto, generations_to_proto, must_yield
 from rostra.agent.node.hosts import HOST_TAGS, Host, Hosts
 from rostra.agent.node.isolation import Isolation
 from rostra.agent.node.own import OwnProcess
@@ -102,6 +104,8 @@ class _Stream:
         """The number of reports received since the list was last sent."""
         self.refusal = ""
         """Why the process was not admitted, or an empty string."""
+        self.generations: Mapping[str, Generation] = {}
+        """As the process last reported them."""
 
     def send(self, message: ReportResponse | None) -> None:
         if message is not None and message.processes:
@@ -178,6 +182,8 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         self._external_roles = [role for role in (ALL_ROLES if identity.server else CLIENT_ROLES) if role not in own.roles]
         """The roles that this kind of node can have, but that do not run in this process."""
         self._stored = _read(directory / FILE) if directory is not None else {}
+        # An operator who makes the server forget its cluster has chosen another Raft log.
+        self._latest = LatestGenerations(self._stored, set(self._external_roles) - ({"consensus"} if awaits_cluster else set()))
         self._must_store = asyncio.Event()
         may_have_forgotten_local = "local" in self._external_roles and (not self._stored or FORGOTTEN_KEY in self._stored)
         self._awaits_full_gateway = may_have_forgotten_local and has_full_gateway
@@ -267,7 +273,10 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
 
     async def GetList(self, request: GetListRequest, context: Any) -> GetListResponse:  # noqa: N802
         age_ms = round((time.monotonic() - self._started_at) * 1000) if self._awaits_cluster else None
-        return GetListResponse(processes=self.processes(), new_for_ms=age_ms, token_changes=self._own.token_changes())
+        generations = generations_to_proto(self._latest.by_role)
+        return GetListResponse(
+            processes=self.processes(), new_for_ms=age_ms, token_changes=self._own.token_changes(), generations=generations
+        )
 
     async def Relay(self, request: RelayRequest, context: Any) -> AsyncIterator[RelayResponse]:  # noqa: N802
         kind = request.order.WhichOneof("kind")
@@ -325,9 +334,13 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                         self._orders[request.order_id].add_outcome(process_id, request.outcome)
                     continue
                 process = self._validated(request.process, process_id)
-                if not process_id and (refusal := self._refusal(process)):
+                stream.generations = generations_from_proto(request.generations)
+                if not process_id and (refusal := self._refusal(process, stream.generations)):
                     stream.refusal = refusal
                     return
+                is_only_asking = not process_id and process.state == ProcessState.STOPPED.value
+                if not is_only_asking and self._latest.record(process.roles, stream.generations):
+                    self._must_store.set()
                 if self._own.merge_tokens(request.token_changes):
                     for each in self._streams.values():
                         each.send(self._list_with_tokens())
@@ -355,16 +368,21 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                 self._drop_stream(process_id, final_state[1])
                 self._publish()
 
-    def _refusal(self, process: NodeProcess) -> str:
-        """Returns why the process is refused, or an empty string if it is admitted. A duplicate is also reported as a trouble."""
+    def _refusal(self, process: NodeProcess, generations: Mapping[str, Generation]) -> str:
+        """Returns why the process is refused, or an empty string if it is admitted. A duplicate is also reported as a trouble. A
+        process that must yield its role to this one is dismissed."""
         if is_too_old(process.version):
             text = too_old_message(f"the {process.roles[0]} process on {process.host}", process.version)
             if self._too_old.get(process.roles[0]) != text:
                 self._too_old[process.roles[0]] = text
                 log.warning("refusing a process", extra={"reason": text})
             return text
+        if replaced := self._latest.replaced_roles(generations):
+            return f"another process has run {', '.join(replaced)} since this one, and has newer data"
         for holder in self._roster.processes:
             roles = ", ".join(sorted(SOLE_ROLES.intersection(process.roles, holder.roles)))
+            if holder.id != process.id and holder.id in self._streams and must_yield(self._streams[holder.id].generations, generations):
+                self._dismiss(holder.id, f"the process on {process.host} has the current data of {roles}, and takes over")
             if roles and holder.id != process.id and holder.id in (self._own.id, *self._streams):
                 text = f"{roles} is already running on {holder.host} (PID {holder.pid}), so the process on {process.host} is rejected"
                 troubles.report("doubled", f"{text}.")
@@ -374,6 +392,11 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         if process.id == SUCCESSOR and time.monotonic() < self._started_at + RECONNECT_GRACE_S:
             return "gossip has just started, and the previous process may still reconnect"
         return ""
+
+    def _dismiss(self, process_id: str, reason: str) -> None:
+        self._streams[process_id].refusal = reason
+        self._roster.mark_gone(process_id, ProcessState.STOPPED, reason)
+        self._drop_stream(process_id, reason)
 
     def _publish(self) -> None:
         """Sends the list to all processes if it has changed."""
@@ -510,7 +533,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
 
     async def _store(self) -> bool:
         """Writes the file if its content has changed, and returns whether it is now up to date."""
-        expected: _Stored = {**self._roster.to_expect}
+        expected: _Stored = {**self._roster.to_expect, **dict.fromkeys(self._latest.keys, True)}
         if self._local_key and "local" in expected:
             expected[self._local_key] = True
         if self._must_recall_local and "local" not in expected:

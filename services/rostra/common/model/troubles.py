@@ -172,7 +172,7 @@ KINDS: Final[Mapping[str, TroubleKind]] = {
         "identity",
         False,
         "A second process is waiting to run a role that can run only once per node. "
-        "It will take over, with its own data, when the first one stops.",
+        "It will take over when the first one stops, unless its Raft log is older.",
         "Stop one of the two processes. To scale the gateway, add replicas: rostra gateway -servers ADDRESS.",
     ),
     "log_lost": TroubleKind(

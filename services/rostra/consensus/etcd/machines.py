@@ -39,11 +39,6 @@ class StateMachines(Attachments):
         self._retry_at = -math.inf
         self._is_saving = False
 
-    @property
-    def has_primary(self) -> bool:
-        """Whether a state machine is attached that can do a leader's work."""
-        return self._primary is not None
-
     def detach_all(self) -> None:
         """Detaches all state machines. They may attach again."""
         for attachment in list(self._attachments):

@@ -102,6 +102,11 @@ class Attachments(ABC):
         self.stalls.update(awaited, now)
 
     @property
+    def has_primary(self) -> bool:
+        """Whether a state machine is attached that can do a leader's work."""
+        return self._primary is not None
+
+    @property
     def unreached_servers(self) -> Sequence[str]:
         """The node IDs of the servers that the primary cannot reach."""
         return () if self._primary is None else self._primary.unreached_servers

@@ -125,22 +125,6 @@ def test_a_process_that_serves_with_tokens_gets_them_from_gossip_or_its_file(set
 
 
 @pytest.mark.parametrize(
-    ("last", "refused_for_s", "free_for_s", "takes"),
-    [
-        (replace(OWN, has_log=True, writer_id="ended"), 29, 0, True),
-        (replace(OWN, has_log=True, writer_id="ended"), 30, 59, False),
-        (replace(OWN, has_log=True, writer_id="ended"), 30, 60, True),
-        (replace(OWN, has_log=True, writer_id="running"), 999, 0, True),
-        (replace(OWN, writer_id="ended"), 999, 0, True),
-        (replace(OWN, has_log=True), 999, 0, True),
-        (None, 999, 0, True),
-    ],
-)
-def test_a_forgotten_consensus_waits_for_the_restart_of_its_successor(last, refused_for_s, free_for_s, takes):
-    assert rules.may_take_free_role(refused_for_s, free_for_s, has_older_log=rules.has_older_log(last, ["running"])) is takes
-
-
-@pytest.mark.parametrize(
     ("waited_s", "wrong_for_s", "was_refused", "may_start"),
     [(2, None, False, False), (3, None, False, True), (99, None, True, False), (99, 29, False, False), (99, 30, False, True)],
 )

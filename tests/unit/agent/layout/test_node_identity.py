@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from rostra.agent.layout.identity import NodeIdentity
-from rostra.agent.layout.identity_rules import FORGOTTEN_AFTER_S, GOSSIP_WAIT_S, RESTART_GRACE_S, STALE_NAME_S, NodeFacts
+from rostra.agent.layout.identity_rules import GOSSIP_WAIT_S, STALE_NAME_S, YIELD_FOR_S, NodeFacts
 from rostra.agent.layout.identity_search import setup_of
 from rostra.agent.layout.missing_flags import RESPONSE_TIMEOUT_S
 from rostra.agent.node.sole_roles import SUCCESSOR
@@ -42,6 +42,10 @@ def status_of(name=NODE.name, address=NODE.address, cluster="ours"):
     return GetStatusResponse(node=node, advertise_address=address, server=True, pinned_cluster=cluster, build=VERSION)
 
 
+def engine_of(cluster):
+    return SimpleNamespace(view=SimpleNamespace(cluster_id=cluster), state_machines=SimpleNamespace(has_primary=False))
+
+
 def stored_facts(file):
     return msgspec.json.decode(file.read_bytes(), type=NodeFacts)
 
@@ -53,6 +57,7 @@ class Peer:
         self.status = status
         self.new_for_ms = 0
         self.token_changes = []
+        self.generations = {}
         self.refused_ids = set()
         self.role_requests = 0
 
@@ -62,7 +67,7 @@ class Peer:
             responses = {
                 "GetStatus": self.status,
                 "ListMembers": ListMembersResponse(),
-                "GetList": GetListResponse(new_for_ms=self.new_for_ms, token_changes=self.token_changes),
+                "GetList": GetListResponse(new_for_ms=self.new_for_ms, token_changes=self.token_changes, generations=self.generations),
                 "Check": HealthCheckResponse(status=HealthCheckResponse.SERVING),
             }
             response = responses[path.rpartition("/")[2]]
@@ -108,7 +113,7 @@ class Process:
         self.identity = NodeIdentity(loaded(role, *flags), self.wiring, directory)
 
     def find(self):
-        return asyncio.create_task(asyncio.wait_for(self.identity.find(lambda: CONFIGURED), 2 * (FORGOTTEN_AFTER_S + RESTART_GRACE_S)))
+        return asyncio.create_task(asyncio.wait_for(self.identity.find(lambda: CONFIGURED), 4 * YIELD_FOR_S))
 
     async def start(self, tokens=None, servers=None, engine=None):
         await self.find()
@@ -131,7 +136,7 @@ async def test_a_process_stores_what_its_next_start_needs(tmp_path, role, server
     process = Process(tmp_path, role)
     await process.start(servers=SimpleNamespace(live_servers=lambda: SERVERS))
     stored = stored_facts(process.file)
-    assert stored == NodeFacts(NODE, servers=servers, cluster="ours", seen_at_s=stored.seen_at_s, writer_id="this")
+    assert stored == NodeFacts(NODE, servers=servers, cluster="ours", seen_at_s=stored.seen_at_s)
     assert process.own.pinned_cluster() == "ours"
 
 
@@ -147,11 +152,11 @@ async def test_only_a_process_that_leaves_forgets_its_cluster(tmp_path, is_leavi
 
 @in_virtual_time
 async def test_a_server_reports_a_lost_log_only_while_it_has_none(tmp_path):
-    process, view = Process(tmp_path, "consensus"), SimpleNamespace(cluster_id="")
-    running = await process.start(engine=SimpleNamespace(view=view))
+    process, engine = Process(tmp_path, "consensus"), engine_of("")
+    running = await process.start(engine=engine)
     assert [each.kind for each in troubles.active()] == ["log_lost"]
     assert not stored_facts(process.file).has_log
-    view.cluster_id = "ours"
+    engine.view.cluster_id = "ours"
     assert not await ends(running)
     assert troubles.active() == []
     assert stored_facts(process.file).has_log
@@ -218,15 +223,50 @@ async def test_a_first_start_waits_for_no_predecessor(tmp_path):
 
 @pytest.mark.parametrize("role", ["local", "consensus"])
 @in_virtual_time
-async def test_a_process_waits_for_its_role_and_with_an_older_log_for_the_return_of_the_other(tmp_path, role):
-    process = Process(tmp_path, role, stored=NodeFacts(NODE, has_log=role == "consensus", writer_id="former"))
-    process.peer.refused_ids = {"first", SUCCESSOR}
+async def test_a_replaced_process_waits_for_its_role_and_for_gossip_and_with_a_log_for_ever(tmp_path, role):
+    process = Process(tmp_path, role, stored=NodeFacts(NODE, has_log=role == "consensus"))
+    process.peer.refused_ids, process.peer.generations = {"first", SUCCESSOR}, {role: {"number": 1, "id": "successor"}}
     search = process.find()
-    assert not await ends(search, FORGOTTEN_AFTER_S + 1)
-    assert process.peer.role_requests < 2 * FORGOTTEN_AFTER_S / RESPONSE_TIMEOUT_S
+    assert not await ends(search, 30)
+    assert process.peer.role_requests < 60 / RESPONSE_TIMEOUT_S
     process.peer.refused_ids.clear()
-    assert await ends(search) is (role == "local")
-    assert await ends(search, RESTART_GRACE_S)
+    assert await ends(search, 2 * YIELD_FOR_S) is (role == "local")
+    search.cancel()
+
+    restarted = Process(tmp_path, role)
+    restarted.peer.status = None
+    assert not await ends(restarted.find(), YIELD_FOR_S)
+
+
+@pytest.mark.parametrize(("former", "is_kept"), [(Identity("n1", NODE.id, "dc1"), False), (Identity("n2", "other-id", "dc1"), True)])
+@in_virtual_time
+async def test_only_a_generation_of_its_own_node_makes_a_process_drop_its_registrations(tmp_path, former, is_kept):
+    (tmp_path / "local").mkdir()
+    (file := tmp_path / "local/registrations.mdb").touch()
+    process = Process(tmp_path, "local", stored=NodeFacts(former))
+    process.peer.status.server, process.peer.generations = False, {"local": {"number": 7, "id": "successor"}}
+    await process.find()
+    assert file.exists() is is_kept
+
+
+@in_virtual_time
+async def test_a_process_without_the_current_registrations_yields_only_for_a_time(tmp_path):
+    process = Process(tmp_path, "local")
+    process.peer.generations = {"local": {"number": 7, "id": "other"}}
+    running, store = await process.start(), process.identity.search.stores["local"]
+    assert not store.generation.id
+    assert not await ends(running, YIELD_FOR_S)
+    assert (store.generation.number, store.has_claimed) == (8, True)
+
+
+@in_virtual_time
+async def test_a_copy_of_a_log_claims_a_generation_only_when_a_catalog_uses_it(tmp_path):
+    process, engine = Process(tmp_path, "consensus", stored=NodeFacts(NODE, has_log=True)), engine_of("ours")
+    running, store = await process.start(engine=engine), process.identity.search.stores["consensus"]
+    assert not store.has_claimed
+    engine.state_machines.has_primary = True
+    assert not await ends(running, 1)
+    assert store.has_claimed
 
 
 @pytest.mark.parametrize(
@@ -303,7 +343,7 @@ async def test_the_tokens_in_the_directory_of_another_server_are_dropped(tmp_pat
     assert file.exists() is is_kept
 
 
-@pytest.mark.parametrize(("role", "engine"), [("local", None), ("consensus", SimpleNamespace(view=SimpleNamespace(cluster_id="ours")))])
+@pytest.mark.parametrize(("role", "engine"), [("local", None), ("consensus", engine_of("ours"))])
 @in_virtual_time
 async def test_after_gossip_has_lost_its_id_only_a_process_with_a_log_keeps_the_former_one(tmp_path, role, engine):
     process = Process(tmp_path, role)
@@ -318,7 +358,7 @@ async def test_after_gossip_has_lost_its_id_only_a_process_with_a_log_keeps_the_
 @in_virtual_time
 async def test_a_log_on_etcd_dictates_no_node_id(tmp_path):
     process = Process(tmp_path, "consensus", "-consensus-engine=etcd", "-etcd-endpoint=etcd:2379")
-    await process.start(engine=SimpleNamespace(view=SimpleNamespace(cluster_id="ours")))
+    await process.start(engine=engine_of("ours"))
     assert not hasattr(process.own, "log_node_id")
 
 

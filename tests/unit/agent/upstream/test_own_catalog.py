@@ -70,6 +70,6 @@ async def test_a_health_checker_without_gossip_repairs_only_through_its_own_cata
         raise Unavailable("gossip is down")
 
     monkeypatch.setattr(sole_roles, "require_role", require_role)
-    waiting = asyncio.create_task(sole_roles.wait_while_replaced(None, None, lambda: is_away))
+    waiting = asyncio.create_task(sole_roles.wait_while_replaced(None, None, {}, lambda: is_away))
     await asyncio.wait([waiting], timeout=60)
     assert waiting.cancel() is is_away
