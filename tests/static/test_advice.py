@@ -81,7 +81,7 @@ FOLLOWED = {
     "advice/test_etcd.py::test_a_second_migration_to_etcd_keeps_both_raft_logs": [("compose/etcd.py", "already exists")],
     "advice/test_files.py::test_a_client_without_its_corrupt_files_serves_again": [
         ("agent/directory.py", "to become a new node"),
-        ("agent/tokens.py", "set the tokens again"),
+        ("agent/token_file.py", "set the tokens again"),
         ("local/storage.py", "The file is corrupt"),
     ],
     "advice/test_files.py::test_servers_recover_from_a_corrupt_promise_and_a_corrupt_log": [("storage/check.py", "never had a leader")],

@@ -45,7 +45,7 @@ class AgentTokens:
         if self._set_by_api != found:
             self._try_to_store()
         if self._file is not None and self._file.has_ignored_tokens:
-            advice = "to use them, set acl.enable_token_persistence = true; otherwise, delete the file"
+            advice = "to use them, set acl.enable_token_persistence = true"
             log.warning("ignoring the tokens that Consul or an older release has stored", extra={"file": self._file.path, "advice": advice})
 
     def __repr__(self) -> str:

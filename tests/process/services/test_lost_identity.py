@@ -8,38 +8,23 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.ports import Ports, free_port
+from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
 from ..cluster.split_nodes import Site, join
-from ..harness.defaults import SOON_S, STABLE_LEADER
-from ..harness.deployment import ROLES, Deployment
+from ..harness.defaults import SOON_S
+from ..harness.deployment import ROLES
+from .apart import SECRET, apart
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
 
 TAKEOVER_S = 40
-SECRET = "d1c1a4f0-7d0e-4d8c-9a55-0d6a2c9b7e11"
-ACL = f'-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{SECRET}" agent = "{SECRET}" }} }}'
 
 
 @pytest.fixture
 def site(tmp_path):
     with ExitStack() as stack:
         yield Site(tmp_path, stack)
-
-
-def apart(site, directory, name, *flags, roles=ROLES, spans_hosts=True):
-    """Only gossip has the node's name. In a configuration that spans hosts, each process is also given its own address."""
-    ports = Ports.free()
-    listeners = {role: f"127.0.0.1:{free_port()}" for role in roles if role not in ("dns", "gateway")}
-
-    def command(role):
-        own = [f"-data-dir={directory / name / role}", *([f"-grpc-addr={listeners[role]}"] if role in listeners else [])]
-        others = [f"-{other}={listener}" for other, listener in listeners.items() if spans_hosts or (role != "gossip" and other != role)]
-        named = [f"-node={name}"] if role == "gossip" else []
-        return [role, *named, *own, *others, "-bind=127.0.0.1", STABLE_LEADER, *ports.flags(), *flags]
-
-    return site.keep(Deployment(directory / name, name, ports, {role: command(role) for role in roles}))
 
 
 def node_id(node):

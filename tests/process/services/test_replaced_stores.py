@@ -3,14 +3,16 @@
 import json
 import shutil
 import signal
+from contextlib import ExitStack
 
 import pytest
 
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
+from ..cluster.split_nodes import Site
 from ..harness.defaults import SOON_S
-from .test_lost_identity import apart, site  # noqa: F401
+from .apart import apart
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
 
@@ -19,7 +21,13 @@ LISTENS = "role API listening"
 
 
 @pytest.fixture
-def node(site, tmp_path):  # noqa: F811
+def site(tmp_path):
+    with ExitStack() as stack:
+        yield Site(tmp_path, stack)
+
+
+@pytest.fixture
+def node(site, tmp_path):
     node = apart(site, tmp_path, "server", "-server", "-bootstrap")
     node.start()
     eventually(lambda: '"has_log":true' in (node.directory / "consensus/consensus.identity").read_text(), SOON_S)

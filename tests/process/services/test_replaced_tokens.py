@@ -2,20 +2,29 @@
 
 import json
 import shutil
+from contextlib import ExitStack
 
 import httpx
 import pytest
 
 from tests.support.waiting import eventually
 
+from ..cluster.split_nodes import Site
+from ..deploy.previous import LAST, commit_of, prepared_version
 from ..harness.defaults import SOON_S
 from ..harness.deployment import durable_agent, six_processes
 from ..harness.http import PLAIN
-from .test_lost_identity import ACL, SECRET, apart, site  # noqa: F401
+from .apart import ACL, SECRET, apart
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
 
 OTHER = "7b0f4a52-1c8e-4f0b-8d3a-5e6f7a8b9c0d"
+
+
+@pytest.fixture
+def site(tmp_path):
+    with ExitStack() as stack:
+        yield Site(tmp_path, stack)
 
 
 def configure(directory, **tokens):
@@ -49,7 +58,7 @@ def dns_code(node):
 
 
 @pytest.mark.parametrize("secret", ["anonymous", ""], ids=["replaced", "removed"])
-def test_a_change_outlasts_reloads_and_restarts_until_the_file_changes(site, tmp_path, secret):  # noqa: F811
+def test_a_change_outlasts_reloads_and_restarts_until_the_file_changes(site, tmp_path, secret):
     node = site.keep(durable_agent(tmp_path, ACL, configure(tmp_path, default=SECRET, dns=SECRET)))
     node.api.act_for(SECRET)
     node.start()
@@ -70,7 +79,7 @@ def test_a_change_outlasts_reloads_and_restarts_until_the_file_changes(site, tmp
 
 
 @pytest.mark.parametrize("shares_directory", [True, False], ids=["shared", "apart"])
-def test_dns_that_has_missed_a_change_does_not_use_the_old_token_while_gossip_is_down(site, tmp_path, shares_directory):  # noqa: F811
+def test_dns_that_has_missed_a_change_does_not_use_the_old_token_while_gossip_is_down(site, tmp_path, shares_directory):
     flags = ACL, configure(tmp_path, dns=SECRET)
     node = site.keep(six_processes(tmp_path, *flags)) if shares_directory else apart(site, tmp_path, "s", "-server", "-bootstrap", *flags)
     node.api.act_for(SECRET)
@@ -88,7 +97,7 @@ def test_dns_that_has_missed_a_change_does_not_use_the_old_token_while_gossip_is
     assert has_started is shares_directory
 
 
-def test_a_change_outlasts_the_loss_of_one_directory_after_another(site, tmp_path):  # noqa: F811
+def test_a_change_outlasts_the_loss_of_one_directory_after_another(site, tmp_path):
     node = apart(site, tmp_path, "s", "-server", "-bootstrap", ACL, configure(tmp_path, default=SECRET, dns=SECRET))
     node.api.act_for(SECRET)
     node.start()
@@ -101,8 +110,24 @@ def test_a_change_outlasts_the_loss_of_one_directory_after_another(site, tmp_pat
         assert not may_write(node)
 
 
+@pytest.mark.parametrize("older", ["gossip", "local"])
+def test_a_change_passes_through_a_process_of_the_last_release_and_outlasts_its_upgrade(site, tmp_path, older):
+    node = apart(site, tmp_path, "s", "-server", "-bootstrap", ACL, configure(tmp_path, default=SECRET, dns=SECRET))
+    node.api.act_for(SECRET)
+    present, node.program = node.program, prepared_version(commit_of(LAST))
+    node.start_one(older)
+    node.program = present
+    node.start()
+    set_token(node, "default", "").raise_for_status()
+    assert not may_write(node)
+    node.kill()
+    shutil.rmtree(node.directory / "gateway")
+    node.start()
+    eventually(lambda: not may_write(node), SOON_S, "the gateway has the change")
+
+
 @pytest.mark.parametrize("was_persistent", [True, False])
-def test_the_file_of_an_older_release_counts_only_if_it_did_then(site, tmp_path, was_persistent):  # noqa: F811
+def test_the_file_of_an_older_release_counts_only_if_it_did_then(site, tmp_path, was_persistent):
     flags = ["-hcl=acl { enable_token_persistence = true }"] * was_persistent
     node = site.keep(durable_agent(tmp_path, ACL, configure(tmp_path, dns=SECRET), *flags))
     node.data.mkdir()
