@@ -217,6 +217,7 @@ class Recoveries(steps.Procedures):
     def real_volume_returns(self):
         """The server has started afresh, because the volume of consensus was not mounted."""
         own, volume, value = self.own, self.own["consensus"].volume, self.own.value
+        self._await_identities(own)
         self._lose_logs()
         own.status_says(2, FORGET_CLUSTER)
         own.value = own.registered_at = None
