@@ -31,7 +31,8 @@ def process_sockets() -> Iterable[Any]:
     for name in os.listdir("/dev/fd"):
         try:
             # With SOCK_NONBLOCK, Python leaves the mode of the socket as it is, whatever the default timeout. gevent's class never does.
-            borrowed = _socket.socket(socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_NONBLOCK, 0, int(name))
+            # The family -1 is detected. With a wrong one, ``getsockname`` returns uninitialized memory.
+            borrowed = _socket.socket(-1, socket.SOCK_STREAM | socket.SOCK_NONBLOCK, 0, int(name))
         except OSError:  # not a socket, or closed by now
             continue
         try:

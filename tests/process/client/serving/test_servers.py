@@ -98,12 +98,13 @@ def test_a_wsgi_application_under_gunicorn(agent: Deployment, serve: Serve) -> N
     assert master.wait() == 0
 
 
-@pytest.mark.parametrize("kind", ["sync", "aio"])
-def test_a_grpc_server(agent: Deployment, serve: Serve, kind: str) -> None:
+@pytest.mark.parametrize(("kind", "address"), [("sync", "127.0.0.1"), ("aio", "127.0.0.1"), ("sync", "[::]")])
+def test_a_grpc_server(agent: Deployment, serve: Serve, kind: str, address: str) -> None:
     """Likewise."""
-    printer = serve(agent.http_address, "printer", kind)
+    printer = serve(agent.http_address, "printer", kind, f"{address}:0")
     (entry,) = eventually(lambda: agent.api.get("/v1/health/service/shop?passing").json(), 20.0)
-    with grpc.insecure_channel(f"{HOST}:{entry['Service']['Port']}") as channel:
+    assert entry["Service"]["Address"] == ("" if address == "[::]" else address)
+    with grpc.insecure_channel(f"{entry['Service']['Address'] or entry['Node']['Address']}:{entry['Service']['Port']}") as channel:
         printer.send(signal.SIGTERM)
         eventually(lambda: not processes(agent.api), 10.0)
         grpc.channel_ready_future(channel).result(stretched(5.0))

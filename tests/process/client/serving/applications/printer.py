@@ -1,4 +1,4 @@
-"""A gRPC server: ``python -m printer sync`` or ``aio``."""
+"""A gRPC server: ``python -m printer sync ADDRESS`` or ``aio ADDRESS``."""
 
 import asyncio
 import sys
@@ -9,7 +9,7 @@ import grpc.aio
 
 from rostra.client.serving.grpc import registered
 
-ADDRESS = "127.0.0.1:0"
+ADDRESS = sys.argv[2]
 
 
 def run():
