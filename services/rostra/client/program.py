@@ -18,7 +18,7 @@ class Result:
 @dataclass(frozen=True, slots=True)
 class Program:
     """The desired catalog state of one application: its node, its service, and the check ``results`` by check ID. ``grace`` is how many
-    seconds it stays registered without a connection."""
+    seconds it stays registered without a connection. ``is_address_detected`` means that the user gave no ``address``."""
 
     id: str
     node: str
@@ -26,3 +26,4 @@ class Program:
     grace: float
     service: Service
     results: Mapping[str, Result]
+    is_address_detected: bool = False

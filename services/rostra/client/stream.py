@@ -67,9 +67,9 @@ def registered(
 
     ``servers`` are the gRPC ports of agents or servers: ``HOST:PORT``, ``https://HOST:PORT`` with TLS, or ``unix://PATH``. Default:
     ``CONSUL_GRPC_ADDR``, or the agent of this machine. ``node`` is the name of the service's own node, by default the host name with a
-    unique part. ``address`` is where clients reach the service, by default the address from which it reaches the first server: give one if
-    that server is on the same machine. ``grace`` is between 3 s and an hour. The checks of the service have no ``http``, ``tcp``, ``grpc``
-    or ``ttl``: the application reports their status.
+    unique part. ``address`` is where clients reach the service, by default the address from which it reaches the first server: a cluster
+    with other machines refuses that if it is a loopback address. ``grace`` is between 3 s and an hour. The checks of the service have no
+    ``http``, ``tcp``, ``grpc`` or ``ttl``: the application reports their status.
     """
     settings_of = partial(
         Settings,
@@ -202,7 +202,7 @@ class Registration:
         """Sends changes and heartbeats to one server. Returns after deregistering, or raises the error that broke the connection."""
         if not self._desired.address:
             address = await server.own_address()
-            self._desired = replace(self._desired, address=address)
+            self._desired = replace(self._desired, address=address, is_address_detected=True)
         async with server.connected(self._desired.grace / 3) as connection:
             sent: Program | None = None
             while True:

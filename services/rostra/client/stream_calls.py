@@ -105,6 +105,7 @@ class Connection:
             request.header.CopyFrom(common_pb2.RequestHeader(datacenter=self._settings.datacenter))
             request.registration.CopyFrom(message_of(program))
             request.grace_ms = round(program.grace * 1000)
+            request.address_is_detected = program.is_address_detected
         try:
             async with asyncio.timeout(self._timeout_s):
                 await self._call.write(request)

@@ -208,3 +208,9 @@ async def test_an_empty_half_of_a_key_pair_is_refused(tmp_path: Path, monkeypatc
 async def test_a_check_without_an_id_keeps_its_name(server: Server) -> None:
     async with registered(Service("web", checks=[Check(name="disk"), Check()]), server.address):
         assert [check.name for check in server.heard[0].registration.checks] == ["disk", "Service 'web' check"]
+
+
+@pytest.mark.parametrize("address", ["", "127.0.0.1"])
+async def test_the_server_learns_whether_the_user_gave_the_address(server: Server, address: str) -> None:
+    async with registered(WEB, server.address, address=address):
+        assert (server.heard[0].registration.node.address, server.heard[0].address_is_detected) == ("127.0.0.1", not address)

@@ -26,6 +26,7 @@ from rostra.common.model.catalog import Registration
 from rostra.common.model.changes import CommandGroup
 from rostra.common.model.proto import registration_from_proto
 from rostra.common.model.sessions import CreateSession, DestroySession, Session
+from rostra.common.model.virtual_nodes import is_loopback
 from rostra.common.role_clients.streams import milliseconds
 from rostra.common.telemetry.dns_names import warn_about_dns_names
 from rostra.errors import BadRequest, Conflict
@@ -63,7 +64,10 @@ class RegistrationServicer(registration_pb2_grpc.RegistrationServiceServicer):
         application = _Application(self._parts, self._writes, self._renew, request.grace_ms / 1000 or DEFAULT_GRACE_S)
         while request is not None:
             if request.HasField("registration"):
-                application.change(registration_from_proto(request.registration))
+                registration = registration_from_proto(request.registration)
+                if request.address_is_detected:
+                    _refuse_loopback(registration, self._parts.identity.address)
+                application.change(registration)
             index = await (application.leave() if request.leaves else application.keep_alive())
             yield registration_pb2.RegisterProgramResponse(index=index, next_within_ms=milliseconds(application.interval_s))
             # A stream that closes without ``leaves`` is only a disconnect: the application may already be continuing on another server.
@@ -120,6 +124,14 @@ class _Application:
     def _records(self) -> tuple[Registration, Session]:
         assert self._registration is not None, "the first message has the registration"
         return self._registration, application_session(self._registration, self._grace_s)
+
+
+def _refuse_loopback(registration: Registration, server_address: str) -> None:
+    """Raises ``BadRequest`` if clients would use the node's loopback address, although the cluster extends beyond one machine."""
+    address = registration.node.address
+    has_own_address = registration.service is not None and registration.service.address
+    if not has_own_address and is_loopback(address) and server_address and not is_loopback(server_address):
+        raise BadRequest(f"other machines of the cluster cannot reach {address}: specify the application's address", field="address")
 
 
 def _register(channel: aio.Channel) -> Any:

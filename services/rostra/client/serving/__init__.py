@@ -9,7 +9,7 @@ have noticed. Only then does the server learn of the signal.
 
 ``registration``  the arguments of ``registered``: what is registered, and how long it serves after deregistering
 ``listening``     finds out where the server listens
-``loopback``      warns if other machines cannot reach that address
+``loopback``      refuses that address if other machines cannot reach it
 ``presence``      keeps an instance registered, in a thread of its own; ``replacement`` does so until a new worker takes over
 ``holding``       delays SIGTERM until the instance has deregistered
 ``asgi``, ``wsgi``, ``grpc``

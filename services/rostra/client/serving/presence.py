@@ -23,7 +23,7 @@ from rostra.client.agent import Agent
 from rostra.client.errors import BadSetting, ClientError, NotReachable, Refused
 from rostra.client.http import Http
 from rostra.client.serving.listening import GetListeningSockets
-from rostra.client.serving.loopback import warn_of_loopback
+from rostra.client.serving.loopback import LoopbackAddress, refuse_loopback
 from rostra.client.serving.registration import Registration, tcp_addresses
 from rostra.client.serving.replacement import await_successor, is_set_within, leave_behind, remove_predecessors
 
@@ -119,9 +119,9 @@ class Presence:
         try:
             with asyncio.Runner(loop_factory=forks.new_loop) as runner:  # not uvloop, which would block gevent
                 runner.run(self._main())
-        except BadSetting as error:
-            log.error("failed to register this process: %s", error)
-        except Exception:
+        except* BadSetting as errors:
+            log.error("failed to register this process: %s", errors.exceptions[0])
+        except* Exception:
             log.exception("failed to register this process")
         atexit.unregister(self.stop)
         self.finished.set_result(None)
@@ -135,7 +135,7 @@ class Presence:
         http = self._registration.connect()
         try:
             async with asyncio.TaskGroup() as group:
-                group.create_task(self._keep_registered(Agent(http), service), name="stay registered")
+                group.create_task(self._keep_registered(http, service), name="stay registered")
                 group.create_task(self._after_first_registration(http, service), name="after first registration")
                 await self._leaving.wait()
                 group.cancel()
@@ -160,10 +160,9 @@ class Presence:
         """Does the work that follows the first registration. It is a separate task so that it cannot delay a heartbeat."""
         await self._registered.wait()
         await remove_predecessors(Agent(http), service)
-        if not self._registration.service.address:
-            await warn_of_loopback(http, service)
 
-    async def _keep_registered(self, agent: Agent, service: Service) -> None:
+    async def _keep_registered(self, http: Http, service: Service) -> None:
+        agent = Agent(http)
         interval = self._registration.ttl / HEARTBEATS_PER_TTL
         clock = asyncio.get_running_loop().time
         is_registered = False
@@ -174,11 +173,15 @@ class Presence:
                     await self._check_application(interval)
                     await agent.report(service.checks[0].id, PASSING, timeout=interval)
                 else:
+                    if not self._registered.is_set() and not self._registration.service.address:
+                        await refuse_loopback(http, service, interval)
                     await agent.register(service, timeout=interval)
                     is_registered = True
                     self._registered.set()
                     log.info("registered %s on port %d", service.id, service.port)
                 self._last_warning = ""
+            except LoopbackAddress:
+                raise
             except NotReachable as error:
                 self._warn_once(f"the agent does not answer; the application continues without it: {error}")
             except ClientError as error:

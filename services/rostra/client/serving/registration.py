@@ -107,10 +107,10 @@ def _only_port(sockets: Collection[SocketAddress] | None) -> int:
 
 
 def _address(hosts: Collection[str]) -> str:
-    """Returns the address to register, preferring IPv4. Returns an empty string, which means the node's address, if the server listens on
-    all addresses."""
+    """Returns the address to register, preferring one that is not loopback, and then IPv4. Returns an empty string, which means the
+    node's address, if the server listens on all addresses."""
     addresses = [ip_address(host) for host in hosts]
     plain = [(isinstance(one, IPv6Address) and one.ipv4_mapped) or one for one in addresses]
     if not plain or any(address.is_unspecified for address in plain):
         return ""
-    return str(min(plain, key=lambda address: (address.version, int(address))))
+    return str(min(plain, key=lambda address: (address.is_loopback, address.version, int(address))))

@@ -1,6 +1,7 @@
 """RegistrationService: programs without an agent."""
 
 import asyncio
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -221,3 +222,14 @@ async def test_without_a_leader_the_program_hears_it(ready: World, has_noticed: 
         await ready.until(lambda: not ready.role.leadership.current.is_leader)
     with ready.short_hold(), pytest.raises(RostraError, match="No cluster leader"):
         await one.say()
+
+
+@pytest.mark.parametrize(("is_detected", "of_service", "is_refused"), [(True, "", True), (False, "", False), (True, "10.0.0.7", False)])
+async def test_a_server_with_a_network_address_refuses_a_detected_loopback_address(
+    ready: World, is_detected: bool, of_service: str, is_refused: bool
+) -> None:
+    wanted = program(address=of_service)
+    wanted.node.address = "127.0.0.1"
+    with pytest.raises(BadRequest, match=r"cannot reach 127\.0\.0\.1") if is_refused else nullcontext():
+        await Program(ready).say(wanted, address_is_detected=is_detected)
+    assert len(on_record(ready)) == (0 if is_refused else 1)

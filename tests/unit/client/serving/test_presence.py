@@ -6,17 +6,15 @@ import socket
 import sys
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from rostra.client import Client, Service, sync
-from rostra.client.http import Http
 from rostra.client.serving.listening import process_sockets
-from rostra.client.serving.loopback import warn_of_loopback
 from rostra.client.serving.presence import Presence
 from rostra.client.serving.registration import Registration
-from rostra.client.settings import Settings
 from tests.support.waiting import until
 
 
@@ -25,7 +23,7 @@ class Agent:
 
     def __init__(self, path: Path) -> None:
         self.address = f"unix://{path}"
-        self.servers = ["10.0.0.1:8300"]
+        self.servers = ["127.0.0.1:8300"]
         self.services: dict[str, Any] = {}
         self.paths: list[str] = []
 
@@ -63,30 +61,46 @@ async def end(presence: Presence) -> None:
     await until(presence.finished.done)
 
 
-async def test_a_loopback_address_in_a_cluster_is_registered_with_a_warning(agent: Agent, caplog: pytest.LogCaptureFixture) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        presence = begin(agent, "web", lambda: [server])
-        await until(lambda: "web is registered with the address 127.0.0.1, at which other machines" in caplog.text)
-        assert [each["Address"] for each in agent.services.values()] == ["127.0.0.1"]
-        await end(presence)
+def listening_on(*hosts: str) -> Callable[[], Any]:
+    return lambda: [SimpleNamespace(getsockname=lambda host=host: (host, 80)) for host in hosts]
+
+
+@pytest.mark.parametrize("host", ["127.0.0.1", "::1", "::ffff:127.0.0.1"])
+async def test_a_loopback_address_is_not_offered_to_other_machines(agent: Agent, caplog: pytest.LogCaptureFixture, host: str) -> None:
+    agent.servers = ["127.0.0.1:8300", "[fd00::1]:8300"]
+    presence = begin(agent, "web", listening_on(host))
+    await until(lambda: presence.finished.done() or agent.services)
+    assert agent.paths == ["/v1/status/peers"]
+    assert "failed to register this process: service.address: other machines of the cluster cannot reach" in caplog.text
 
 
 @pytest.mark.parametrize(
-    ("address", "servers", "is_warned"),
+    ("given", "hosts", "servers", "registered"),
     [
-        ("::1", ["[fd00::1]:8300"], True),
-        ("127.0.0.1", ["127.0.0.1:8300", "[::1]:8300"], False),
-        ("10.0.0.4", ["10.0.0.1:8300"], False),
-        ("", ["10.0.0.1:8300"], False),
+        ("", ["127.0.0.1"], ["127.0.0.1:8300", "[::1]:8300"], "127.0.0.1"),
+        ("127.0.0.1", ["127.0.0.1"], ["10.0.0.1:8300"], "127.0.0.1"),
+        ("", ["127.0.0.1", "192.168.0.4"], ["10.0.0.1:8300"], "192.168.0.4"),
+        ("", ["0.0.0.0"], [], ""),
     ],
 )
-async def test_only_a_cluster_beyond_this_machine_causes_it(
-    agent: Agent, caplog: pytest.LogCaptureFixture, address: str, servers: list[str], is_warned: bool
+async def test_a_reachable_or_given_address_is_registered(
+    agent: Agent, given: str, hosts: list[str], servers: list[str], registered: str
 ) -> None:
-    agent.servers, http = servers, Http(Settings(agent.address, timeout=60, answer_size_max=1000, environ={}))
-    await warn_of_loopback(http, Service("web", address=address))
-    await http.close()
-    assert ("cannot reach it" in caplog.text) == is_warned
+    agent.servers = servers
+    presence = begin(agent, Service("web", address=given), listening_on(*hosts))
+    await until(lambda: agent.services)
+    assert [each["Address"] for each in agent.services.values()] == [registered]
+    await end(presence)
+
+
+async def test_a_loopback_address_waits_until_the_servers_are_known(agent: Agent) -> None:
+    agent.servers = []
+    presence = begin(agent, "web", listening_on("127.0.0.1"), ttl=1)
+    await until(lambda: len(agent.paths) >= 2)
+    assert not agent.services
+    agent.servers = ["127.0.0.1:8300"]
+    await until(lambda: agent.services)
+    await end(presence)
 
 
 @pytest.mark.parametrize("system", ["darwin", "win32"])
