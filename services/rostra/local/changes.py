@@ -2,6 +2,7 @@
 effect. A *key* names one service or check.
 
 Removals and maintenance are the exceptions, so that a host with a full disk can be drained. They take effect, and are written later.
+Until then, ``require_stored`` raises an error for their keys.
 
 All pending changes are written together, with one fsync, in a separate thread. They are first applied to a copy of the state. So a
 refused change has no effect, and the records for the disk are known before the state itself changes.
@@ -31,6 +32,10 @@ CLOSE_S: Final = 2.0
 RETRY_S: Final = 1.0
 
 
+class NotStored(RostraError):
+    """A change is in effect, but a restart would undo it."""
+
+
 class Changes:
     """The only way to change the registrations in ``state``. ``applied`` is a callback that runs after each batch and returns the changed
     keys."""
@@ -43,6 +48,8 @@ class Changes:
         """The registrations that are on disk, by key."""
         self._unstored: Set[str] = frozenset()
         """The keys whose changes are in effect, but not on disk."""
+        self._failure = ""
+        """Why they could not be written."""
         self._waiting: list[_Waiting] = []
         self._has_work = asyncio.Event()
         self._batch_lock = asyncio.Lock()
@@ -64,8 +71,8 @@ class Changes:
         self._applied()
 
     async def apply(self, change: Change) -> Set[str]:
-        """Applies a change and returns the changed keys once it is durable. Raises what ``change`` raises, ``Busy`` if too many changes
-        wait, or ``RostraError`` if the disk fails and the change cannot be deferred."""
+        """Applies a change and returns the changed keys once it is durable or deferred. Raises what ``change`` raises, ``Busy`` if too
+        many changes wait, or ``RostraError`` if the disk fails and the change cannot be deferred."""
         if not self._store.is_persistent:
             change(self._state, asyncio.get_running_loop().time())
             return self._applied()
@@ -75,6 +82,11 @@ class Changes:
         self._waiting.append((change, done))
         self._has_work.set()
         return await done
+
+    def require_stored(self, keys: Iterable[str]) -> None:
+        """Raises ``NotStored`` if a change of these keys could not be written."""
+        if self._failure and self._difference(keys, self._state):
+            raise NotStored(f"the change is in effect but not stored, so a restart would undo it: {self._failure}")
 
     async def reap(self) -> list[str]:
         """Removes the services that were critical for too long, and returns their IDs. The disk is updated afterwards, because a service
@@ -149,7 +161,8 @@ class Changes:
         """Marks the keys for a later write, and reports the disk failure as a persistent problem in ``rostra status``."""
         if keys:
             self._unstored = {*self._unstored, *keys}
-            troubles.report("unstored", str(failure).removeprefix(NOTHING_CHANGED))
+            self._failure = str(failure).removeprefix(NOTHING_CHANGED)
+            troubles.report("unstored", self._failure)
 
     def _difference(self, keys: Iterable[str], state: LocalState) -> dict[str, Registered | None]:
         """Returns the records of these keys that differ from the disk; None for a record to remove."""
@@ -159,6 +172,7 @@ class Changes:
     def _mark_stored(self, difference: Mapping[str, Registered | None]) -> None:
         """Remembers what is on disk now. Every write includes the deferred changes."""
         self._unstored = frozenset()
+        self._failure = ""
         troubles.clear("unstored")
         for key, record in difference.items():
             if record is None:

@@ -19,6 +19,7 @@ from rostra.common.model.refused_entry import RefusedEntry
 from rostra.common.model.topics import NODE_ENTRY_KEY, SEPARATOR, node_check_key
 from rostra.common.net.client_tls import OwnTls
 from rostra.common.telemetry.dns_names import as_text, warn_about_dns_names
+from rostra.errors import NotFound
 from rostra.local.changes import Change, Changes
 from rostra.local.checks.dialing import Dialer
 from rostra.local.checks.outcome import Outcome
@@ -178,14 +179,23 @@ class LocalDriver:
         else:
             self._run_unknown_checks_early()
 
-    async def change(self, make: Change) -> None:
+    async def change(self, make: Change, *subjects: str) -> None:
         """Changes registrations. When it returns, the change is durable and normally in the catalog: it waits for that for at most
-        ``SYNC_WAIT_MAX_S`` (``Push.wait_until_synced``). If it raises, nothing has changed."""
-        await self._push.wait_until_synced(await self._changes.apply(make), verifies=True)
+        ``SYNC_WAIT_MAX_S`` (``Push.wait_until_synced``). If it raises another error than ``NotStored``, nothing has changed.
+
+        ``subjects`` are the keys that the request is about. A repeated request changes nothing, but must fail until they are stored.
+        """
+        try:
+            keys = await self._changes.apply(make)
+        except NotFound:
+            self._changes.require_stored(subjects)
+            raise
+        await self._push.wait_until_synced(keys, verifies=True)
         await self._writes.settle()
+        self._changes.require_stored((*keys, *subjects))
 
     async def change_locally(self, make: Change) -> None:
-        """Like ``change``, but does not wait for the catalog."""
+        """Like ``change``, but does not wait for the catalog, and does not raise ``NotStored``."""
         await self._changes.apply(make)
 
     def mark_overdue(self, source: str) -> None:
@@ -195,8 +205,8 @@ class LocalDriver:
             self._push.compare_soon()
 
     async def stop_awaiting(self, source: str) -> None:
-        """Removes the services from before the start that the source has not listed again, here and in the catalog. Raises as ``change``
-        does."""
+        """Removes the services from before the start that the source has not listed again, here and in the catalog. Raises as
+        ``change_locally`` does."""
         await self._changes.apply(lambda state, now: state.stop_awaiting(source))
         self._push.compare_soon()
 

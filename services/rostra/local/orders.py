@@ -10,7 +10,9 @@ import logging
 from functools import partial
 from typing import Final
 
+from rostra.common.model.catalog import maintenance_check_id
 from rostra.common.model.maintenance import MaintenanceOrder
+from rostra.common.model.topics import node_check_key
 from rostra.common.role_clients.maintenance import MaintenanceClient
 from rostra.common.rpc.caller import acting_for
 from rostra.errors import Conflict, RostraError
@@ -56,7 +58,7 @@ class MaintenanceOrders:
     async def _execute(self, order: MaintenanceOrder) -> None:
         refusal = ""
         try:
-            await self._driver.change(partial(_maintain, order))
+            await self._driver.change(partial(_maintain, order), node_check_key(maintenance_check_id(order.service_id)))
         except RostraError as error:
             refusal = str(error)
         else:

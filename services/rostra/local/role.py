@@ -4,6 +4,7 @@ them."""
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -17,6 +18,7 @@ from rostra.common.net.client_tls import OwnTls
 from rostra.common.role_clients.maintenance import MaintenanceClient
 from rostra.common.system import boot_id
 from rostra.errors import BadRequest, RostraError
+from rostra.local.changes import NotStored
 from rostra.local.checks.stored_results import StoredResults
 from rostra.local.control_servicer import Agent
 from rostra.local.core import CHECK_OUTPUT_MAX_SIZE, Definitions, LocalState
@@ -151,7 +153,8 @@ class LocalRole:
         """Replaces the definitions. If one of them is invalid, raises ``RostraError`` and changes nothing."""
         settings = replace(self._settings, services=services, checks=checks, discard_check_output=discard_check_output)
         definitions = self._definitions(settings)
-        await self._driver.change(lambda state, now: state.define(definitions, now))
+        with suppress(NotStored):  # the next start reads the same definitions
+            await self._driver.change(lambda state, now: state.define(definitions, now))
         self._driver.state.discard_output = discard_check_output
         self._settings = settings
         for feed in self._feeds:

@@ -15,6 +15,7 @@ from rostra.common.agent_api.unknown import warning_if_unknown
 from rostra.common.model.catalog import Check, maintenance_check_id
 from rostra.common.model.proto import service_from_proto
 from rostra.common.model.secret import SECRET_REQUIREMENT, is_secret
+from rostra.common.model.topics import node_check_key, node_service_key
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.pages import first_page
 from rostra.errors import BadRequest
@@ -69,7 +70,7 @@ class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
             state.deregister_service(request.service_id, now)
 
         with warning_if_unknown("service", request.service_id):
-            await self._driver.change(deregister)
+            await self._driver.change(deregister, node_service_key(request.service_id))
         return agent_pb2.DeregisterServiceResponse(check_ids=gone)
 
     async def ListLocalServices(self, request: agent_pb2.ListLocalServicesRequest, context: Any) -> agent_pb2.ListLocalServicesResponse:
@@ -112,7 +113,7 @@ class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
             state.deregister_check(request.check_id, now)
 
         with warning_if_unknown("check", request.check_id):
-            await self._driver.change(deregister)
+            await self._driver.change(deregister, node_check_key(request.check_id))
         return agent_pb2.DeregisterCheckResponse()
 
     async def ListLocalChecks(self, request: agent_pb2.ListLocalChecksRequest, context: Any) -> agent_pb2.ListLocalChecksResponse:
@@ -157,7 +158,7 @@ class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
                 guard.require(Resource.NODE, Level.WRITE, state.node.name)
             state.set_maintenance(service_id, enable=request.enable, reason=request.reason, token=token, now=now)
 
-        await self._driver.change(maintain)
+        await self._driver.change(maintain, node_check_key(maintenance_check_id(service_id)))
         return agent_pb2.SetMaintenanceResponse(check_id=maintenance_check_id(service_id))
 
     def _order_lock(self, entry_id: str) -> asyncio.Lock:

@@ -10,6 +10,7 @@ spaces. A crash of the process cannot tear a single write within one page.
 import hashlib
 import logging
 import os
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -90,6 +91,9 @@ class TtlStates:
             if not self._has_failed:
                 log.warning("failed to store check states; a restart will lose them", extra={"reason": error})
             self._has_failed = True
+            self._files.pop(check_id, None)
+            with suppress(OSError):  # otherwise a restart would bring back the previous status
+                self._path(directory, check_id).unlink()
 
     def _overwrite(self, check_id: str, data: bytes) -> bool:
         """Returns False if the state needs a new file."""

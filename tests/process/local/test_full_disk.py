@@ -40,12 +40,20 @@ def wait_for_healthy(server, *names):
     eventually(lambda: healthy() == names, LIMIT_S, f"only {names} are healthy")
 
 
+def is_not_stored(machine, *command):
+    """Also when the command is repeated, and finds nothing left to change."""
+    for _ in range(2):
+        done = machine.run(*command)
+        assert (done.returncode, "in effect but not stored" in done.stderr) == (1, True), done
+
+
 def drain(machine, server):
     assert register(machine, "new").status_code == 500
-    machine.cli("services", "deregister", "-id=gone")
-    machine.cli("maint", "-enable", "-service=resting")
+    is_not_stored(machine, "services", "deregister", "-id=gone")
+    is_not_stored(machine, "maint", "-enable", "-service=resting")
+    is_not_stored(server, "maint", "-enable", "-service=resting", f"-node={machine.name}")
     wait_for_healthy(server, "web")
-    machine.cli("maint", "-enable")
+    is_not_stored(machine, "maint", "-enable")
     wait_for_healthy(server)
 
 
@@ -69,6 +77,7 @@ def test_a_client_restarts_and_drains_and_stores_that_later(mode):
         eventually(lambda: "cannot store its registrations" in server.run("status").stdout, LIMIT_S)
         (client.data / "filler").unlink()
         client.process.wait_for_line("trouble ends.*unstored", LIMIT_S)
+        client.cli("maint", "-enable")
         client.kill()
         checks = client.start().serves().api.get("/v1/agent/checks").json()
         assert sorted(checks) == ["_node_maintenance", "_service_maintenance:resting", "service:resting", "service:web"]
@@ -87,7 +96,7 @@ def test_a_server_is_drained_through_another_one_and_sends_its_own_changes_later
         wait_for_healthy(other, *NAMES)
         fill(full)
         eventually(lambda: other.api.put("/v1/kv/large", "x" * 400_000) and "disk full" in full.output, LIMIT_S)
-        full.cli("maint", "-enable")
+        is_not_stored(full, "maint", "-enable")
         other.cli("services", "deregister", f"-node={full.name}", "-id=gone")
         assert other.api.get("/v1/catalog/service/gone").json() == []
         (full.data / "filler").unlink()

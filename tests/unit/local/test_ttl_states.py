@@ -68,3 +68,12 @@ def test_a_heartbeat_makes_a_new_file_only_if_there_is_none(tmp_path: Path) -> N
     path.unlink()
     states.save("a", HealthStatus.WARNING, "", 3.0)
     assert states.load(0.0) == [("a", HealthStatus.WARNING, "", 3.0)]
+
+
+def test_a_state_that_cannot_be_written_does_not_leave_the_previous_one(tmp_path: Path) -> None:
+    states = TtlStates(tmp_path)
+    states.save("web", HealthStatus.PASSING, "", 100.0)
+    (file,) = tmp_path.iterdir()
+    file.with_suffix(".new").mkdir()  # a longer state needs this file
+    states.save("web", HealthStatus.CRITICAL, "x" * 1000, 100.0)
+    assert TtlStates(tmp_path).load(0.0) == []
