@@ -126,7 +126,6 @@ FOLLOWED = {
 EXCLUDED = {
     ("rotate_all.py", "Revoke the etcd login"): "revokes a credential",
     ("rotate_all.py", "Logins through the auth method"): "revokes a credential",
-    ("rotate_token.py", "initial_management"): "revokes a credential",
     ("cli/operations/rotation.py", "Nodes or tokens keep appearing"): "removes a setting",
     ("config/admission.py", "remove {path}: with -init"): "removes a setting",
     ("local/refusals.py", "It has its own token"): "removes a setting",

@@ -30,6 +30,7 @@ RETRY_DELAY_S: Final = 1.0
 MAX_SLEEP_S: Final = 3600.0
 EXPIRY_POLL_INTERVAL_S: Final = 60.0
 """The longest sleep until the next token expires, because the clock may be set meanwhile."""
+CONFIGURED_DESCRIPTION: Final = "Master Token"
 MAX_REMOVALS: Final = 256
 """The most expired tokens that are removed in one step."""
 
@@ -150,7 +151,7 @@ class AccessLeader:
         if first is not None and (command := next_first_token(store, first, str(uuid.uuid4()), self._clock_ns())) is not None:
             return command
         if secret and access.tokens.find(digest(secret)) is None:
-            return BeginAccess(Token(str(uuid.uuid4()), secret, "Master Token"), configured=True)
+            return BeginAccess(Token(str(uuid.uuid4()), secret, CONFIGURED_DESCRIPTION), configured=True)
         return None if MANAGEMENT_POLICY in access.policies else BeginAccess()
 
     async def _watch(self, wake: asyncio.Event) -> None:
@@ -173,6 +174,11 @@ class AccessLeader:
             log.warning("the ACL reset file does not contain a number", extra={"path": str(self._settings.reset_file)})
             return 0
         return int(text[:20])
+
+
+def may_be_configured(token: Token) -> bool:
+    """Whether the token could be the ``initial_management`` of some server."""
+    return token.description == CONFIGURED_DESCRIPTION or _is_management_token(token)
 
 
 def _is_management_token(token: Token) -> bool:

@@ -21,7 +21,7 @@ from msgspec.structs import asdict, replace
 
 from rostra.catalog.acl import read_only
 from rostra.catalog.acl.first_token import REPEAT_WINDOW_NS, bootstrapped_token, check_secret
-from rostra.catalog.acl.leader import AccessLeader
+from rostra.catalog.acl.leader import AccessLeader, may_be_configured
 from rostra.catalog.acl.lists import Filters, list_page
 from rostra.catalog.acl.primary import PrimaryWrites, in_primary
 from rostra.catalog.acl.writes import AccessWriter, describe_login
@@ -77,7 +77,7 @@ from rostra.common.model.proto_access import (
 )
 from rostra.common.model.topics import ACCESS_TOPIC, Topic
 from rostra.common.role_clients.calls import response_of
-from rostra.common.rpc.caller import TOKEN
+from rostra.common.rpc.caller import CLIENT, TOKEN, client_addresses
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.pages import RAISED_BYTES, NamedPage
 from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied
@@ -253,11 +253,38 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
                 raise BadRequest("This is the SecretID of a token, not its AccessorID", field="id")
             if self._members is not None:
                 self._members.refuse_deletion(request.id)
+            if (token := self._tables.tokens.get(request.id.lower())) is not None:
+                self._refuse_if_configured(token)
+                if may_be_configured(token) and not self._leader.is_here:
+                    return await self._delete_at_leader(request)
         elif kind is AccessKind.POLICY and request.id == READ_ONLY_POLICY:
             raise BadRequest(f"Delete operation not permitted on the {read_only.NAME} policy", field="id")
         elif kind is not AccessKind.AUTH_METHOD:
             check_lookup(request.id, kind.name.lower().replace("_", " "))
         return acl_pb2.DeleteAclRecordResponse(index=await self._propose(RemoveAccess(kind, request.id), header))
+
+    def _refuse_if_configured(self, token: Token) -> None:
+        """Raises ``Conflict`` if this server would create the token again as the leader, with all permissions."""
+        if self._settings.initial_management and self._tables.tokens.find(digest(self._settings.initial_management)) == token:
+            raise Conflict(
+                f"this token is acl.tokens.initial_management of the server {self._node_name}, which would create it again: "
+                "first remove that setting from all servers, and restart them"
+            )
+
+    async def _delete_at_leader(self, request: acl_pb2.DeleteAclRecordRequest) -> acl_pb2.DeleteAclRecordResponse:
+        """Lets the leader delete a token, because its configuration may differ from this server's."""
+
+        async def delete_here() -> acl_pb2.DeleteAclRecordResponse:
+            return acl_pb2.DeleteAclRecordResponse(index=await self._propose(RemoveAccess(AccessKind.TOKEN, request.id), request.header))
+
+        async def call_leader(channel: aio.Channel) -> Any:
+            reset_token = CLIENT.set(client_addresses()[0])  # for the leader's audit log
+            try:
+                return await response_of(acl_pb2_grpc.AclServiceStub(channel).DeleteAclRecord(request, timeout=HOLD_S))
+            finally:
+                CLIENT.reset(reset_token)
+
+        return await self._leader.run_on_leader(delete_here, call_leader, timeout_s(request.header))
 
     @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
     async def GetAclRecord(self, request: acl_pb2.GetAclRecordRequest, context: Any) -> acl_pb2.GetAclRecordResponse:

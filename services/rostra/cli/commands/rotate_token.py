@@ -23,7 +23,7 @@ from rostra.cli.acl.objects import TOKENS, AccessObjects, Object
 from rostra.cli.files import write_atomically
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import FORBIDDEN, Api, Refused
-from rostra.cli.output import print_error, print_line
+from rostra.cli.output import print_line
 from rostra.common.files.locks import Taken, lock_file
 from rostra.errors import BadRequest, Conflict
 
@@ -110,13 +110,9 @@ def _delete(options: Namespace, file: TokenFile) -> None:
         print_line(f"The old token still works. When it is no longer in use, run: rostra acl token delete -id {old}")
     elif old:
         tokens = AccessObjects(with_token(options, secret), TOKENS)
-        found = next((each for each in tokens.all({"policy": MANAGEMENT_POLICY}) if each["AccessorID"] == old), None)
-        if found is not None:
+        if any(each["AccessorID"] == old for each in tokens.all({"policy": MANAGEMENT_POLICY})):
             tokens.delete(old)
         print_line(f"Deleted the old token {old}")
-        if found is not None and found.get("Description") == CONFIGURED_DESCRIPTION:
-            print_error("If a server's configuration has the old secret as acl.tokens.initial_management, the leader creates that token "
-                     "again: remove the setting, restart the server, and delete the token")  # fmt: skip
     file.write(secret, "")
 
 
