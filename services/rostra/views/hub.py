@@ -751,8 +751,11 @@ class Hub:
         if cached.topic.visible_set or not self.callers.is_on:
             return True
         permissions = self.callers.cached_permissions("")
-        seen = None if permissions is None else permissions.caller.visible_set(Resource.NODE, Resource.SERVICE)
-        return seen == cached.visible_set or (not cached.view.hides and seen == unrestricted().visible_set(Resource.NODE, Resource.SERVICE))
+        if permissions is None:
+            return False
+        catalog = (Resource.NODE, Resource.SERVICE)
+        reads_all = permissions.caller.visible_set(*catalog) == unrestricted().visible_set(*catalog)
+        return permissions.caller.record_set() == cached.visible_set or (reads_all and not cached.view.hides)
 
     async def _wait_until_live(self, topics: Sequence[Topic], pins: Pins) -> None:
         """Waits until all topics are live, and pins them so that they are not released. Otherwise, reads that need more topics than the

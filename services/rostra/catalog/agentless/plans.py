@@ -21,6 +21,7 @@ from rostra.catalog.store.virtual_index import is_active
 from rostra.common.agent_api.rules import MAINTENANCE, kinds_of, refusal_of
 from rostra.common.model.catalog import CONSUL_SERVICE, Check, Deregistration, HealthStatus, Registration, Service
 from rostra.common.model.changes import Command, CommandGroup
+from rostra.common.model.check_credentials import PUBLIC_HEADERS
 from rostra.common.model.runners import NOT_RUN, RUN_KINDS, RUNNER_SERVICE, group_of, passing_runners
 from rostra.common.model.virtual_nodes import LOOPBACK, NO_RUNNER, is_loopback, is_unconfirmed, with_id
 from rostra.errors import BadRequest, Busy, Conflict
@@ -28,8 +29,6 @@ from rostra.errors import BadRequest, Busy, Conflict
 DEREGISTER_AFTER_S: Final = 72 * 3600.0
 """The default of ``DeregisterCriticalServiceAfter``. Gossip removes a dead agent after the same time."""
 LIMIT_RETRY_S: Final = 10.0
-PUBLIC_HEADERS: Final = ("Host", "Accept", "Content-Type", "User-Agent", "X-Use-Status-Code-From-Response")
-"""Steeltoe adds the last one to every HTTP check."""
 _FIELDS: Final = {"args": "Args"}
 _CREDENTIALS: Final = re.compile(r"([^/?#]*//)?[^/?#]*@")
 _HOST: Final = re.compile(r"(?:\w+://)?(\[[^]]*]|[^:/?#]*)")

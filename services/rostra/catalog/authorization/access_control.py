@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from rostra.catalog.authorization.access_reads import ResolvedToken, expand_token, linked_ids, resolve, resolve_digest
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.store.access_tables import changed_key
-from rostra.catalog.store.visibility import CATALOG, KEYS, SESSIONS, visible_set
+from rostra.catalog.store.visibility import KEYS, SESSIONS, record_set, visible_set
 from rostra.common.access.caller import Caller, ReportingCaller, unrestricted
 from rostra.common.access.grants import Grants
 from rostra.common.access.levels import Level
@@ -179,6 +179,14 @@ class AccessControl:
         self._callers[secret] = (caller, token.expiration_time_ns)
         return caller
 
+    def caller_with_accessor(self, accessor_id: str) -> Caller | None:
+        """Like ``caller_now``, for the author of a write. An empty ID means the anonymous token."""
+        if not self.is_on or self._report_only:
+            return unrestricted()
+        access = self._state().store.access
+        token = access.tokens.get(accessor_id.lower() or ANONYMOUS_TOKEN)
+        return None if token is None else self._caller_of(expand_token(access, token))
+
     def recheck_in_s(self) -> float | None:
         """Returns the seconds until the current task's token must be rechecked even if no record changes. None if it never expires."""
         token = self._state().store.access.tokens.find(digest(TOKEN.get() or ANONYMOUS_SECRET)) if self.is_on else None
@@ -207,7 +215,7 @@ class AccessControl:
             roles=resolved.roles,
             denies_by_default=self._denies_by_default,
             report_only=self._report_only,
-            visible_catalog=visible_set(caller, CATALOG),
+            visible_catalog=record_set(caller),
             visible_sessions=visible_set(caller, SESSIONS),
             visible_keys=visible_set(caller, KEYS),
         )

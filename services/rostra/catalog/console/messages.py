@@ -14,6 +14,7 @@ from rostra.catalog.core.assignments import Assignment, Assignments
 from rostra.catalog.store.health_summary import State, state_of
 from rostra.common.model.address_parsing import endpoint_of
 from rostra.common.model.catalog import Check
+from rostra.common.model.check_credentials import masked_check
 from rostra.common.model.check_kinds import CHECK_KINDS, CheckDefinition
 from rostra.common.text.durations import format_go_duration
 from rostra.errors import BadRequest
@@ -103,6 +104,8 @@ def instance_to_proto(row: InstanceRow, assignments: Assignments) -> console_pb2
 
 
 def check_to_proto(check: Check, assignment: Assignment) -> console_pb2.CheckHealth:
+    """Converts a check. Its credentials are masked for every caller, because tokens with different write permissions share responses."""
+    check = masked_check(check)
     output = check.output.encode()
     return console_pb2.CheckHealth(
         id=check.check_id,

@@ -18,7 +18,7 @@ from rostra.catalog.discovery.reads import Entries, find_node
 from rostra.catalog.selection.sieve import Sieve
 from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.tables import Key
-from rostra.catalog.store.visibility import CATALOG, sees_check, sees_node, sees_service, visible_set
+from rostra.catalog.store.visibility import CATALOG, as_seen, sees_check, sees_node, sees_service, visible_set
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.filters import Predicate
@@ -81,7 +81,9 @@ class CatalogLists:
             return service_to_proto(service) if is_listed else None
 
         def to_check_message(check: Check) -> catalog_pb2.Check | None:
-            return check_message(check, without_output=request.without_check_outputs) if sees_check(caller, check, self._store()) else None
+            if not sees_check(caller, check, store := self._store()):
+                return None
+            return check_message(as_seen(check, caller, store), without_output=request.without_check_outputs)
 
         response = catalog_pb2.ListNodeServicesResponse(node=node_to_proto(node), meta=meta)
         page.count(response.node)
@@ -101,7 +103,8 @@ class CatalogLists:
             for name in entries.service_names():
                 inventory = None
                 for _, each in entries.live_instances(fold(name)):
-                    if each.service.name == name and sees_service(caller, each.node.name, name) and (wanted is None or wanted(each)):
+                    is_visible = each.service.name == name and sees_service(caller, each.node.name, name)
+                    if is_visible and (wanted is None or wanted(as_seen(each, caller))):
                         inventory = inventory or Inventory(each.service)
                         inventory.add(each)
                     yield name, None

@@ -25,7 +25,7 @@ from rostra.catalog.discovery.repeated_lists import RepeatedLists
 from rostra.catalog.selection.sieve import Sieve
 from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.topic_types import ANY
-from rostra.catalog.store.visibility import CATALOG, visible_set
+from rostra.catalog.store.visibility import record_set, visible_set
 from rostra.catalog.topics.listing import Block, ListForm, Listing, Select, Selected
 from rostra.catalog.topics.publications import Publications
 from rostra.common.access.caller import Caller, ReportingCaller
@@ -208,7 +208,7 @@ def _sieve(request: ListRequest, caller: Caller, conditions: Conditions, wanted:
     if isinstance(caller, ReportingCaller):
         return Sieve(caller, conditions, wanted), None
     # Identifies what the caller may read; empty if that is everything.
-    visible = visible_set(caller, (Resource.NODE,) if isinstance(request, catalog_pb2.ListNodesRequest) else CATALOG)
+    visible = visible_set(caller, (Resource.NODE,)) if isinstance(request, catalog_pb2.ListNodesRequest) else record_set(caller)
     digest = hashlib.sha256(msgspec.msgpack.encode((visible, conditions, request.options.filter))).digest()
     return Sieve(caller if visible else None, conditions, wanted), digest
 

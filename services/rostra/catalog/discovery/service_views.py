@@ -12,7 +12,7 @@ from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import FreshReads
 from rostra.catalog.store.topic_types import instance_entry
 from rostra.catalog.store.topic_walks import capture_instances
-from rostra.catalog.store.visibility import CATALOG, visible_set
+from rostra.catalog.store.visibility import record_set
 from rostra.common.access.hiding import may_hide_instances
 from rostra.common.loop.time_slices import in_slices, start_request, take_turn
 from rostra.common.model.proto import consistency_from_proto
@@ -101,7 +101,7 @@ class StoreReader:
         await self._shared.update()
         may_hide = may_hide_instances(caller, service=self._request.service)
         meta = self._reads.meta(self._shared.index, self.consistency, may_hide=may_hide)
-        return ServiceState(self._shared.view, meta, caller, visible_set(caller, CATALOG))
+        return ServiceState(self._shared.view, meta, caller, record_set(caller))
 
     async def check_token(self) -> None:
         await self._access.caller()

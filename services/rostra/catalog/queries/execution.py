@@ -29,6 +29,7 @@ from rostra.common.access.caller import Caller
 from rostra.common.access.hiding import may_hide_instances
 from rostra.common.loop.time_slices import in_slices, sorted_in_slices
 from rostra.common.model.catalog import ServiceInstance
+from rostra.common.model.check_credentials import masked
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.proto_queries import query_to_proto
 from rostra.common.model.queries import PreparedQuery, QueryFailover
@@ -37,7 +38,7 @@ from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.common.rpc.hold_time import HOLD_S, call_limit_s
 from rostra.common.rpc.pages import NamedPage, Page
 from rostra.errors import BadRequest, RostraError, Timeout, Unavailable
-from rostra.v1 import queries_pb2
+from rostra.v1 import catalog_pb2, queries_pb2
 from rostra.v1.queries_pb2_grpc import QueryServiceStub
 
 REMOTE_TIMEOUT_S: Final = 1.0
@@ -83,7 +84,7 @@ class QueryExecution:
         if start:
             found = await sorted_in_slices(found, by_distance(start, await self._coordinates(store, start, found)))
             response.sorted = True
-        convert = partial(instance_message, without_outputs=request.without_check_outputs)
+        convert = partial(_message, without_outputs=request.without_check_outputs)
         page = Page(paged=False, advice='set "limit", "without_check_outputs" or "paged"')
         await page.fill(response.instances, (("", each) for each in islice(found, min(request.limit, sys.maxsize) or None)), convert)
         async for _ in in_slices(found if start else ()):
@@ -97,7 +98,7 @@ class QueryExecution:
         response.meta.may_hide = may_hide_instances(caller, service=query.service.service)
         found = Entries(lambda: self._driver.state.store, page).live_instances(fold(query.service.service), (node, service_id))
         entries = (((self._datacenters.own, *key), each if _is_selected(query, caller, each) else None) for key, each in found)
-        await page.fill(response.instances, entries, partial(instance_message, without_outputs=request.without_check_outputs))
+        await page.fill(response.instances, entries, partial(_message, without_outputs=request.without_check_outputs))
         response.next = page.next
 
     async def _continue_in(
@@ -195,6 +196,11 @@ class QueryExecution:
         nearest = [name for name in known if not self._datacenters.is_link(name)]
         wanted = (*nearest[: failover.nearest_n], *named)
         return [known[name] for name in dict.fromkeys(wanted) if name in known]
+
+
+def _message(instance: ServiceInstance, *, without_outputs: bool) -> catalog_pb2.ServiceInstance:
+    """Converts an instance, always without the credentials of its checks, because the query's token is not that of its reader."""
+    return instance_message(masked(instance), without_outputs=without_outputs)
 
 
 def _is_selected(query: PreparedQuery, caller: Caller, instance: ServiceInstance) -> bool:

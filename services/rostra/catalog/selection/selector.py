@@ -18,7 +18,7 @@ from rostra.catalog.selection.sieve import Sieve
 from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.topic_types import ANY, normalized
 from rostra.catalog.store.topic_walks import STATES, capture_instances, count_entries
-from rostra.catalog.store.visibility import CATALOG, visible_set
+from rostra.catalog.store.visibility import record_set
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.filters import CHECK, SUMMARY, compile_filter
@@ -81,7 +81,7 @@ class Selector:
     def sieve(self, caller: Caller) -> Sieve:
         """Returns the rules of this selection for a caller."""
         # None if the caller may see all nodes and services, so that no permissions need to be checked
-        limited = caller if visible_set(caller, CATALOG) else None
+        limited = caller if record_set(caller) else None
         return Sieve(limited, self._selection.conditions, self._match, wan_addresses=self._selection.wan_addresses)
 
     def pages(self, store: Store, sieve: Sieve) -> Iterator[list[Any]]:

@@ -1,6 +1,6 @@
 """Filters a page of records by the caller's permissions, then by the request's conditions, then by its filter expression. Pure.
 
-The permissions come first; otherwise a filter could reveal the contents of hidden records.
+The permissions come first; otherwise a filter could reveal the contents of hidden records, or masked credentials.
 """
 
 from collections.abc import Callable
@@ -9,11 +9,12 @@ from functools import partial
 from msgspec.structs import replace
 
 from rostra.catalog.store.store import Store, fold
-from rostra.catalog.store.visibility import sees_check, sees_node, sees_service
+from rostra.catalog.store.visibility import as_seen, sees_check, sees_node, sees_service
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.filters import Predicate
 from rostra.common.model.catalog import Check, Node, ServiceInstance, ServiceSummary
+from rostra.common.model.check_credentials import masked
 from rostra.common.model.conditions import Conditions
 from rostra.common.model.wan_addresses import wan_instance, wan_node
 
@@ -58,6 +59,7 @@ class Sieve:
     def checks(self, page: list[Check], node_of: Callable[[str], Node | None], store: Store) -> list[Check]:
         """Returns the checks that pass. ``node_of`` finds a node by its lowercase name, and is called only for conditions on nodes."""
         page = self._visible(page, lambda caller, check: sees_check(caller, check, store))
+        page = self._masked(page, store)
         if self._conditions.node_meta:
             admits = self._conditions.admits_node
             page = [check for check in page if (node := node_of(fold(check.node))) is not None and admits(node)]
@@ -65,6 +67,7 @@ class Sieve:
 
     def _visible_and_admitted(self, page: list[ServiceInstance]) -> list[ServiceInstance]:
         page = self._visible(page, lambda caller, each: sees_service(caller, each.node.name, each.service.name))
+        page = self._masked(page)
         if self._conditions:
             page = [*filter(self._conditions.admits, page)]
         return [*map(wan_instance, page)] if self._wan_addresses else page
@@ -75,6 +78,11 @@ class Sieve:
         visible = [*filter(partial(sees, self._caller), page)]
         self.hides |= len(visible) < len(page)
         return visible
+
+    def _masked[R](self, page: list[R], store: Store | None = None) -> list[R]:
+        if self._caller is None or all(masked(each) is each for each in page):
+            return page
+        return [as_seen(each, self._caller, store) for each in page]
 
     def _matching[R](self, page: list[R]) -> list[R]:
         return page if self._match is None else [*filter(self._match, page)]

@@ -13,7 +13,7 @@ from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import FreshReads
 from rostra.catalog.store.topic_types import topic_entries
 from rostra.catalog.store.topic_walks import count_entries
-from rostra.catalog.store.visibility import CATALOG, sees_key, shows, visible_set
+from rostra.catalog.store.visibility import entry_as_seen, record_set, sees_key, shows
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.consistency import Consistency, Contact
@@ -82,8 +82,8 @@ class SmallReads:
         if (len(store.services_on(name)) + len(store.checks_on(name)) if is_node else count_entries(store, topic)) > MAX_LISTED:
             return None
         entries = shown = topic_entries(store, state.topics, topic)
-        if self._access.is_on and visible_set(caller, CATALOG):
-            shown = [entry for entry in entries if shows(topic, entry, caller, store)]
+        if self._access.is_on and record_set(caller):
+            shown = [entry_as_seen(entry, caller, store) for entry in entries if shows(topic, entry, caller, store)]
         return FoundEntries(state.topics.of(topic), tuple(shown), hides=len(shown) < len(entries))
 
     def _keys(self, wanted: bytes | KeyPrefix, caller: Caller) -> FoundKey | None:

@@ -6,7 +6,7 @@ As in Consul, a hidden record is omitted from the results, and the positions of 
 from typing import Final
 
 from rostra.catalog.store.store import Store
-from rostra.catalog.store.visibility import sees_check, sees_key, sees_node, service_name_of
+from rostra.catalog.store.visibility import as_seen, sees_check, sees_key, sees_node, service_name_of
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.catalog import Check, Node, Service
@@ -41,7 +41,8 @@ def visible_result(result: TransactionResult, caller: Caller, store: Store) -> T
     """Returns the result without the records that the caller may not see."""
     if caller.may_write_all:
         return result
-    return TransactionResult(tuple(record for record in result.results if _sees(caller, record, store)), result.errors)
+    visible = (as_seen(record, caller, store) for record in result.results if _sees(caller, record, store))
+    return TransactionResult(tuple(visible), result.errors)
 
 
 def _reads_only_hidden(operation: Operation, caller: Caller) -> bool:

@@ -12,6 +12,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.common.model.catalog import NODE_MAINTENANCE, SERVICE_MAINTENANCE, Check, HealthStatus
+from rostra.common.model.check_credentials import masked_check
 
 MAX_REASON: Final = 200
 """The maximum length of a reason, in characters."""
@@ -94,7 +95,7 @@ def reason_of(check: Check) -> str:
 
     Without output, uses its notes (which hold the reason for maintenance), then its name, then its ID.
     """
-    for text in (check.output, check.notes, check.name):
+    for text in (masked_check(check).output, check.notes, check.name):
         line = text.strip().partition("\n")[0].strip()
         if line:
             return line if len(line) <= MAX_REASON else f"{line[: MAX_REASON - 1]}…"

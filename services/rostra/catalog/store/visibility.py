@@ -3,10 +3,13 @@
 from collections.abc import Callable, Hashable, Mapping
 from typing import Final
 
+from msgspec.structs import replace
+
 from rostra.catalog.store.store import Store, fold
 from rostra.common.access.caller import Caller, unrestricted
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.catalog import Check, Node, Service, ServiceInstance, ServiceSummary
+from rostra.common.model.check_credentials import masked
 from rostra.common.model.keys import key_bytes, rule_name, rule_prefix
 from rostra.common.model.sessions import Session
 from rostra.common.model.topics import SEPARATOR, Entry, Topic, TopicKind, prefix_and_separator
@@ -71,9 +74,40 @@ def visible_set(caller: Caller, resources: tuple[Resource, ...]) -> str:
     return "" if name == unrestricted().visible_set(*resources) else name
 
 
+def record_set(caller: Caller) -> str:
+    """Returns the visible set for responses that may contain checks. It is empty only if the caller also sees all their credentials."""
+    name = caller.record_set()
+    return "" if name == unrestricted().record_set() else name
+
+
 def limited(topic: Topic, caller: Caller) -> Topic:
     """Returns the topic, tagged with the caller's visible set."""
-    return Topic(topic.kind, topic.name, visible_set(caller, _VISIBLE[topic.kind][0]))
+    resources = _VISIBLE[topic.kind][0]
+    return Topic(topic.kind, topic.name, record_set(caller) if resources is CATALOG else visible_set(caller, resources))
+
+
+def reads_whole_catalog(topic: Topic) -> bool:
+    """Whether the topic's visible set is that of the tokens that may read all nodes and services, but no credentials."""
+    return topic.visible_set == unrestricted().visible_set(*CATALOG)
+
+
+def as_seen[R](record: R, caller: Caller, store: Store | None = None) -> R:
+    """Returns a visible record, with the credentials of its checks masked unless the caller may see them. A check needs ``store``. Returns
+    the same object if nothing is masked."""
+    shown = masked(record)
+    if shown is record:
+        return record
+    if isinstance(record, ServiceInstance):
+        return record if caller.sees_credentials(record.node.name) else shown
+    assert isinstance(record, Check), "only checks and instances are masked"
+    assert store is not None
+    return record if caller.sees_credentials(node_name_of(record, store)) else shown
+
+
+def entry_as_seen(entry: Entry, caller: Caller, store: Store) -> Entry:
+    """Applies ``as_seen`` to the value of a visible entry."""
+    value = as_seen(entry.value, caller, store)
+    return entry if value is entry.value else replace(entry, value=value)
 
 
 def rules_below(topic: Topic, caller: Caller) -> Hashable:

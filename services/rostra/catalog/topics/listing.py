@@ -10,6 +10,8 @@ change leaves the cached selections of the other blocks valid.
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Sequence
+from itertools import compress, count
+from operator import is_, not_
 from typing import Any, Final
 
 from google.protobuf.message import Message
@@ -31,7 +33,7 @@ SELECTED_BYTES: Final = 16
 
 type ListKey = tuple[str, ...]
 type Select = Callable[[list[Any]], list[Any]]
-"""Returns the records that a request selects: the same objects, in the same order."""
+"""Returns the records that a request selects, in the same order. A record with masked credentials is a copy."""
 
 
 class ListForm(Struct, frozen=True):
@@ -104,14 +106,15 @@ class Listing:
             return cached
         records, growth = select(block.records), 0
         fragments = block.fragments
-        if len(records) < len(fragments) or not all(fragments):
-            chosen = set(map(id, records))
-            positions = [position for position, record in enumerate(block.records) if id(record) in chosen]
-            for position in positions:
-                if not fragments[position]:
-                    fragments[position] = fragment_of(self._form.message(block.records[position]))
-                    growth += len(fragments[position])
-            fragments = [fragments[position] for position in positions]
+        if len(records) < len(fragments) or not all(fragments) or not all(map(is_, records, block.records, strict=True)):
+            position_of = dict(zip(map(id, block.records), count()))
+            positions = list(map(position_of.get, map(id, records)))
+            fragments = [b"" if position is None else fragments[position] for position in positions]
+            for number in compress(count(), map(not_, fragments)):
+                fragments[number] = fragment_of(self._form.message(records[number]))
+                if (position := positions[number]) is not None:  # a masked copy is not shared
+                    block.fragments[position] = fragments[number]
+                    growth += len(fragments[number])
         selected = Selected.of(records, fragments)
         if name is not None:
             if len(block.selections) >= MAX_SELECTIONS:

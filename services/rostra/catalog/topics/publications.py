@@ -21,7 +21,7 @@ from rostra.catalog.core.state import ApplyResult, CatalogState
 from rostra.catalog.store.key_store import KeyChanges
 from rostra.catalog.store.topic_indexes import forgotten_name
 from rostra.catalog.store.topic_types import normalized, topic_entry
-from rostra.catalog.store.visibility import limited
+from rostra.catalog.store.visibility import limited, reads_whole_catalog
 from rostra.catalog.topics.kept_responses import KeptResponses
 from rostra.catalog.topics.publisher import MAX_PART_ENTRIES, Audience, EncodedDelta, Feed, Publisher
 from rostra.catalog.topics.topic_parts import SILENT_RENAMES, TopicParts
@@ -126,7 +126,7 @@ class Publications:
         self._idle_since.pop(feed_topic, None)
         if feed is None:
             feed = (
-                parts.open_part(feed_topic, caller, has_room=self._has_room)
+                parts.open_part(feed_topic, caller, has_room=self._has_room or reads_whole_catalog(feed_topic))
                 if caller is not None and feed_topic.visible_set
                 else parts.open_whole()
             )

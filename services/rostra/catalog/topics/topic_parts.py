@@ -8,6 +8,7 @@ A *feed* is an audience or the publisher of the whole topic. The feeds of a larg
 has an empty publisher until its entries are loaded.
 """
 
+import enum
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import Final
@@ -17,9 +18,10 @@ from msgspec import Struct, field
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.store.topic_types import changed_key_entries, key_entries, topic_entries, topic_entry
 from rostra.catalog.store.topic_walks import in_key_order, is_large, walk
-from rostra.catalog.store.visibility import rules_below, sees_key, shows
+from rostra.catalog.store.visibility import entry_as_seen, rules_below, sees_key, shows
 from rostra.catalog.topics.publisher import Audience, Encode, Feed, Publisher, Snapshot
 from rostra.common.access.caller import Caller
+from rostra.common.model import check_credentials
 from rostra.common.model.proto_topics import entry_to_proto
 from rostra.common.model.topics import KEY_KINDS, SOME_SESSIONS, Entry, Topic, TopicKind
 from rostra.errors import Busy
@@ -54,16 +56,36 @@ class KeyPublisher(Publisher):
         """Stores nothing, because the state has the entries."""
 
 
+class _Sight(enum.IntEnum):
+    """How an audience sees an entry."""
+
+    HIDDEN = enum.auto()
+    MASKED = enum.auto()
+    WHOLE = enum.auto()
+
+
 class _Part(Struct, eq=False):
     """The entries of a topic that one or more audiences may see."""
 
     publisher: Publisher
     hidden: set[str] = field(default_factory=set)
     """The keys of the entries that the audiences may not see."""
+    masked: set[str] = field(default_factory=set)
+    """The keys of the entries that they see without the credentials of checks."""
     rules: Hashable = None
     """For a topic of keys, identifies the permissions. It replaces ``hidden``, which could have millions of keys."""
     members: dict[Audience, Caller] = field(default_factory=dict)
     """The audiences, each with one caller that represents its permissions."""
+
+    def note(self, entry: Entry, seen: Entry | None) -> None:
+        """Records how the audiences see the entry's current value."""
+        self.hidden.discard(entry.key)
+        self.masked.discard(entry.key)
+        if entry.value is not None and seen is not entry:
+            (self.hidden if seen is None else self.masked).add(entry.key)
+
+    def sight_of(self, key: str) -> _Sight:
+        return _Sight.HIDDEN if key in self.hidden else _Sight.MASKED if key in self.masked else _Sight.WHOLE
 
 
 class TopicParts:
@@ -123,12 +145,13 @@ class TopicParts:
             rules = rules_below(self.topic, caller)
             part = next((part for part in self._parts if part.rules == rules), None) or _Part(self._key_publisher(caller), rules=rules)
         else:
-            entries, store = self._entries(), self._state().store
-            hidden = {entry.key for entry in entries if not shows(self.topic, entry, caller, store)}
-            found = next((part for part in self._parts if part.hidden == hidden), None)
+            shown = [(entry, self._as_seen(entry, caller)) for entry in self._entries()]
+            hidden = {entry.key for entry, seen in shown if seen is None}
+            masked = {entry.key for entry, seen in shown if seen is not None and seen is not entry}
+            found = self._part_with(hidden, masked)
             if found is None and not has_room:
                 raise Busy(NO_ROOM, retry_after_s=1.0)
-            part = found or _Part(self._publisher(entry for entry in entries if entry.key not in hidden), hidden)
+            part = found or _Part(self._publisher(seen for _, seen in shown if seen is not None), hidden, masked)
             self._update_hides(part)
         if not part.members:
             self._parts.append(part)
@@ -159,13 +182,16 @@ class TopicParts:
         next(self._steps, None)
 
     def _load(self, feed: Feed, caller: Caller | None) -> Iterator[None]:
-        state, entries, hidden = self._state(), dict[str, Entry](), set[str]()
+        state, entries, hidden, masked = self._state(), dict[str, Entry](), set[str](), set[str]()
 
         def add(entry: Entry) -> None:
-            if caller is None or shows(self.topic, entry, caller, state.store):
-                entries[entry.key] = entry
-            else:
+            seen = entry if caller is None else self._as_seen(entry, caller)
+            if seen is None:
                 hidden.add(entry.key)
+                return
+            entries[entry.key] = seen
+            if seen is not entry:
+                masked.add(entry.key)
 
         for entry in in_key_order(walk(state.store, state.topics, self.topic)):  # sorted now, so that each later snapshot sorts quickly
             if entry is not None:
@@ -174,21 +200,22 @@ class TopicParts:
         for key, entry in self._changed_while_loading.items():
             entries.pop(key, None)
             hidden.discard(key)
+            masked.discard(key)
             if entry.value is not None:
                 add(entry)
         del self._unloaded[feed]
         self._stop_steps()
-        self._install(feed, caller, entries, hidden)
+        self._install(feed, caller, entries, hidden, masked)
 
-    def _install(self, feed: Feed, caller: Caller | None, entries: dict[str, Entry], hidden: set[str]) -> None:
+    def _install(self, feed: Feed, caller: Caller | None, entries: dict[str, Entry], hidden: set[str], masked: set[str]) -> None:
         index = self._state().topics.of(self.topic)
         if isinstance(feed, Publisher):
             feed.adopt(index, entries)
             return
         assert caller is not None
-        part = next((part for part in self._parts if part.hidden == hidden), None)
+        part = self._part_with(hidden, masked)
         if part is None:
-            part = _Part(feed.origin, hidden)
+            part = _Part(feed.origin, hidden, masked)
             self._parts.append(part)
             self._update_hides(part)
             part.publisher.adopt(index, entries)
@@ -211,17 +238,14 @@ class TopicParts:
             self._whole.publish(index, entries)
         for part, shown in self._split_by_visibility(entries):
             visible, is_incomplete = [], False
-            for entry, is_shown in zip(entries, shown, strict=True):
-                if is_shown:
-                    visible.append(entry)
+            for entry, seen in zip(entries, shown, strict=True):
+                if seen is not None:
+                    visible.append(seen)
                 elif entry.key in part.publisher:
                     visible.append(Entry(entry.key, entry.index, None))
                 elif entry.key in repeated:
                     is_incomplete = True
-                if is_shown or entry.value is None:
-                    part.hidden.discard(entry.key)
-                else:
-                    part.hidden.add(entry.key)
+                part.note(entry, seen)
             self._update_hides(part)
             if is_incomplete:
                 for audience in part.members:
@@ -265,9 +289,11 @@ class TopicParts:
         if self._whole is not None:
             self._whole.reset(index, entries)
         for part, shown in self._split_by_visibility(entries):
-            part.hidden = {entry.key for entry, is_shown in zip(entries, shown, strict=True) if not is_shown}
+            part.hidden, part.masked = set(), set()
+            for entry, seen in zip(entries, shown, strict=True):
+                part.note(entry, seen)
             self._update_hides(part)
-            part.publisher.reset(index, (entry for entry in entries if entry.key not in part.hidden))
+            part.publisher.reset(index, (seen for seen in shown if seen is not None))
 
     def note_rename(self, index: int) -> None:
         """Prevents restricted views from resuming at an index before this rename. Call it before the changes up to ``index`` are
@@ -288,7 +314,7 @@ class TopicParts:
         if self._steps is not None:
             self._changed_while_loading[key] = entry
         members = [(part, caller) for part in self._parts for caller in part.members.values()]
-        if entry.value is None or all(shows(self.topic, entry, caller, state.store) != (key in part.hidden) for part, caller in members):
+        if entry.value is None or all(_sight(entry, self._as_seen(entry, caller)) is part.sight_of(key) for part, caller in members):
             return
         self._force_snapshots()
         self.reload()
@@ -313,22 +339,33 @@ class TopicParts:
                 self._unloaded[audience] = caller
                 audience.restart_with(self._empty_publisher())
 
-    def _split_by_visibility(self, entries: Sequence[Entry]) -> Iterator[tuple[_Part, tuple[bool, ...]]]:
-        """Yields each part, and which of the entries it shows. First splits any part whose audiences differ in what they may see."""
+    def _split_by_visibility(self, entries: Sequence[Entry]) -> Iterator[tuple[_Part, Sequence[Entry | None]]]:
+        """Yields each part, and the entries as it shows them. First splits any part whose audiences differ in what they may see."""
         topic, store = self.topic, self._state().store
+        has_secrets = self._parts and any(check_credentials.masked(entry.value) is not entry.value for entry in entries)
         for part in tuple(self._parts):
-            groups: dict[tuple[bool, ...], dict[Audience, Caller]] = {}
+            groups: dict[tuple[_Sight, ...], tuple[list[Entry | None], dict[Audience, Caller]]] = {}
             for audience, caller in part.members.items():
-                shown = tuple([entry.value is not None and shows(topic, entry, caller, store) for entry in entries])
-                groups.setdefault(shown, {})[audience] = caller
-            remaining_shown, part.members = groups.popitem()
-            for shown, members in groups.items():
-                other = _Part(part.publisher.copy(), part.hidden.copy(), members=members)
+                shown = [entry if entry.value is not None and shows(topic, entry, caller, store) else None for entry in entries]
+                if has_secrets:
+                    shown = [None if entry is None else entry_as_seen(entry, caller, store) for entry in shown]
+                groups.setdefault(tuple(map(_sight, entries, shown, strict=True)), (shown, {}))[1][audience] = caller
+            remaining_shown, part.members = groups.popitem()[1]
+            for shown, members in groups.values():
+                other = _Part(part.publisher.copy(), part.hidden.copy(), part.masked.copy(), members=members)
                 self._parts.append(other)
                 for audience in members:
                     audience.move(other.publisher)
                 yield other, shown
             yield part, remaining_shown
+
+    def _as_seen(self, entry: Entry, caller: Caller) -> Entry | None:
+        """Returns the entry itself, a copy with masked credentials, or None if the caller may not see it."""
+        store = self._state().store
+        return entry_as_seen(entry, caller, store) if shows(self.topic, entry, caller, store) else None
+
+    def _part_with(self, hidden: set[str], masked: set[str]) -> _Part | None:
+        return next((part for part in self._parts if part.hidden == hidden and part.masked == masked), None)
 
     def _update_hides(self, part: _Part) -> None:
         """Sets whether the part reports hidden entries.
@@ -353,6 +390,10 @@ class TopicParts:
     def _key_publisher(self, caller: Caller | None) -> Publisher:
         topic, state = self.topic, self._state
         return KeyPublisher(topic, state().topics.of(topic), lambda: key_entries(state().store, topic, _sees(caller)), encode_entry)
+
+
+def _sight(entry: Entry, seen: Entry | None) -> _Sight:
+    return _Sight.WHOLE if seen is entry else _Sight.HIDDEN if seen is None else _Sight.MASKED
 
 
 def _representative_caller(part: _Part) -> Caller:

@@ -72,6 +72,14 @@ class Caller:
         name = self.permissions.visible_set(*resources)
         return name + self.permissions.listable_set() if self.list_level is Level.LIST and Resource.KEY in resources else name
 
+    def sees_credentials(self, node: str) -> bool:
+        """Whether the credentials in the checks of this node are shown. Otherwise they are masked."""
+        return bool(self.permissions.managed_nodes()) and self.permissions[Resource.NODE].allows(node, Level.WRITE)
+
+    def record_set(self) -> str:
+        """Returns the visible set of nodes and services, extended by what ``sees_credentials`` permits."""
+        return self.visible_set(Resource.NODE, Resource.SERVICE) + self.permissions.managed_nodes()
+
     def refusal(self, resource: Resource, level: Level, name: str | None = "") -> str:
         """Returns the text of a permission error. Clients match its first two words. ``name`` is None if the caller must not learn it."""
         shown = (name or "")[:MAX_NAME_IN_ERROR].encode(errors="replace").decode()  # a key need not be text
@@ -114,6 +122,12 @@ class ReportingCaller(Caller):
 
     def visible_set(self, *resources: Resource) -> str:
         return unrestricted().visible_set(*resources)
+
+    def sees_credentials(self, node: str) -> bool:
+        return True
+
+    def record_set(self) -> str:
+        return unrestricted().record_set()
 
 
 class JointCaller(Caller):

@@ -23,6 +23,7 @@ from msgspec.structs import replace
 from rostra.common.access.levels import Level, Resource
 from rostra.common.access.rules import Rule
 from rostra.common.access.scope import Decision, Scope
+from rostra.common.model.runners import RUNNER_SERVICE
 from rostra.errors import BadRequest
 
 MAX_RULES: Final = 16_384
@@ -44,13 +45,14 @@ class Policy(Struct, frozen=True):
 class Permissions:
     """The immutable permissions of a token in one datacenter. ``writes_catalog`` is true if it may write everything in the catalog."""
 
-    __slots__ = ("_caseless", "_listable_set", "_scopes", "_visible_sets", "writes_catalog")
+    __slots__ = ("_caseless", "_listable_set", "_managed_nodes", "_scopes", "_visible_sets", "writes_catalog")
 
     def __init__(self, policies: Iterable[Policy], *, datacenter: str, default: Level) -> None:
         """``default`` is the default policy: ``Level.DENY``, or ``Level.WRITE`` for "allow". Raises ``BadRequest`` if the policies have
         more than ``MAX_RULES`` rules."""
         self._visible_sets: dict[tuple[Resource, ...], str] = {}
         self._listable_set: str | None = None
+        self._managed_nodes: str | None = None
         valid = [policy for policy in policies if not policy.datacenters or datacenter in policy.datacenters]
         if (count := sum(len(policy.rules) for policy in valid)) > MAX_RULES:
             raise BadRequest(
@@ -121,6 +123,21 @@ class Permissions:
             levels = (level for _, level in self._scopes[Resource.KEY].summary(Level.LIST))
             self._listable_set = self._digest((Resource.KEY,), Level.LIST) if Level.READ in levels else ""
         return self._listable_set
+
+    def managed_nodes(self) -> str:
+        """Returns a hash of the nodes whose check credentials may be read, or an empty string if there are none.
+
+        These are the nodes that may be written. A single node counts only for a runner. Every agent may write its own node, which has no
+        such checks, and the tokens of all agents could otherwise not share their views.
+        """
+        if self._managed_nodes is None:
+            summary = self._scopes[Resource.NODE].summary(_WRITE)
+            ends = (*(start for start, _ in summary[1:]), None)
+            ranges = [(start, end) for (start, level), end in zip(summary, ends, strict=True) if level == _WRITE]
+            is_one_node = len(ranges) == 1 and ranges[0][1] == ranges[0][0] + "\0"
+            is_agent = is_one_node and not self._scopes[Resource.SERVICE].allows(RUNNER_SERVICE, _WRITE)
+            self._managed_nodes = hashlib.blake2b(ascii(ranges).encode(), digest_size=16).hexdigest() if ranges and not is_agent else ""
+        return self._managed_nodes
 
     def _digest(self, resources: Iterable[Resource], highest: Level) -> str:
         """Hashes what is granted on these resources. Levels above ``highest`` count as ``highest``."""

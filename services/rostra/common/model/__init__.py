@@ -28,7 +28,7 @@
 ``authorities``      the CAs of a cluster, as applications fetch them
 ``links``            the record of a link to another cluster that this one reads
 ``secret``           validates the secret of a token
-``check_kinds``      registry: one row for each kind of health check
+``check_kinds``      registry: one row for each kind of health check; ``check_credentials`` masks a check's secrets
 ``address_parsing``  finds the host and port in an address that was written as a URL or with a port
 ``rules``            validates the content of a command before it is proposed; ``key_rules`` does so for keys and sessions, ``query_rules``
                      for prepared queries, ``access_rules`` for ACL records

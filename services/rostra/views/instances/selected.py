@@ -16,12 +16,14 @@ from typing import Final, cast
 from weakref import WeakValueDictionary
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from rostra.common.access.caller import Caller, ReportingCaller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.filters import Predicate, Schema, compile_filter
 from rostra.common.loop.time_slices import in_slices, start_request
 from rostra.common.model.catalog import ServiceInstance
+from rostra.common.model.check_credentials import masked
 from rostra.common.model.conditions import Conditions
 from rostra.common.model.proto import instance_to_proto
 from rostra.common.model.topics import Entry, Topic, TopicKind
@@ -124,8 +126,11 @@ class InstanceList:
         """Selects the instances, and yields after each one. Permissions are checked first, or a filter could reveal the content of hidden
         instances."""
         admits, match = selection.conditions.admits, selection.match
-        for entry, fragment in view.rendered(_without_outputs if selection.without_outputs else _with_outputs):
-            instance = cast("ServiceInstance", entry.value)
+        render = _without_outputs if selection.without_outputs else _with_outputs
+        for entry, shared in view.rendered(render):
+            instance, fragment = cast("ServiceInstance", entry.value), shared
+            if caller is not None and (shown := masked(instance)) is not instance and not caller.sees_credentials(instance.node.name):
+                instance, fragment = shown, render(replace(entry, value=shown))
             if (caller is None or _may_read(caller, instance)) and admits(instance) and (match is None or match(instance)):
                 self._fragments.append(fragment)
             yield

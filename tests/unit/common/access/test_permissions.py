@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from rostra.common.access import Level, Permissions, Policy, Resource, Rule, read_rules
+from rostra.common.access import Caller, Level, Permissions, Policy, Resource, Rule, read_rules
 from rostra.common.access.permissions import MAX_RULES
 from rostra.errors import BadRequest
 
@@ -199,3 +199,12 @@ def test_digests_differ_if_and_only_if_a_decision_does(some: list[Policy], other
         for name in names
     )
     assert (one.digest() == two.digest()) is alike
+
+
+def test_agent_and_service_tokens_share_a_record_set() -> None:
+    def record_set(rules: str) -> str:
+        text = f'node_prefix "" {{ policy = "read" }} service_prefix "" {{ policy = "read" }} {rules}'
+        return Caller("", Permissions([Policy("p", read_rules(text).rules)], datacenter="", default=Level.DENY)).record_set()
+
+    assert record_set("") == record_set('node "a" { policy = "write" }') == record_set('service "web" { policy = "write" }')
+    assert record_set("") != record_set('node_prefix "a" { policy = "write" }')
