@@ -102,3 +102,33 @@ def test_a_follower_knows_the_replicas_with_acls_and_without_tls(owned, tmp_path
                 eventually(lambda: console.CountUnrunChecks(CountUnrunChecksRequest(), metadata=token).replicas, SOON_S)
         metrics = leader.api.get("/v1/agent/metrics?format=prometheus").text.splitlines()
         assert sum(float(each.split()[-1]) for each in metrics if "door_refused_total" in each and "TrackReplicas" in each) < 5
+
+
+@pytest.mark.parametrize("check", [{"TTL": "1h", "Status": "passing"}, {"TCP": "127.0.0.1:1", "Interval": "1h"}], ids=["ttl", "tcp"])
+def test_a_refused_application_cannot_change_the_instance_that_has_its_id(owned, tmp_path, check):
+    """As with Spring's defaults: the same ID on each host, and the host name as the address."""
+    server = owned(dev_agent(tmp_path / "server"))
+    server.start()
+    replica = owned(Replica(tmp_path / "replica", [server], roles="gateway"))
+    replica.start()
+
+    def put(host, path, body=None):
+        return replica.api.ask("PUT", path, body, headers={"X-Forwarded-For": f"10.0.0.{host}"}).status_code
+
+    def checks():
+        return [each["CheckID"] for each in server.api.get("/v1/health/checks/web").json()]
+
+    assert [put(host, REGISTER, {"Name": "web", "Address": f"host-{host}", "Check": check}) for host in (1, 2, 3)] == [200, 409, 409]
+    for host in (2, 3):
+        put(host, "/v1/agent/service/deregister/web")
+        put(host, "/v1/agent/check/deregister/service:web")
+        assert checks() == ["service:web"]
+        assert put(host, "/v1/agent/service/maintenance/web?enable=true") >= 400
+        assert put(host, "/v1/agent/check/register", {"Name": "extra", "ServiceID": "web", "TTL": "1h"}) >= 400
+        assert put(host, "/v1/agent/check/fail/service:web") >= 400
+    assert checks() == ["service:web"]
+    assert put(9, "/v1/agent/service/maintenance/web?enable=true") == 200  # an operator
+    assert put(1, "/v1/agent/service/deregister/web") == 200
+    assert checks() == []
+    assert put(2, REGISTER, {"Name": "web", "Address": "host-2", "Check": check}) == put(2, "/v1/agent/service/deregister/web") == 200
+    assert checks() == []

@@ -126,7 +126,7 @@ class ReplicaAgent:
         if kind == "update_ttl":
             heartbeat = SendHeartbeatRequest(client_address=address, update_ttl=request, sender_address=sender)
             return (await self._outbox.send(heartbeat)).update_ttl
-        return await self._client.call(address, kind, request, wait_s=wait_s)
+        return await self._client.call(address, kind, request, sender=sender, wait_s=wait_s)
 
     def _addresses_in(self, peer: str, headers: Mapping[str, str]) -> tuple[str, str]:
         """Returns the address that selects the virtual node and, if that is empty, the apparent address of the sender."""

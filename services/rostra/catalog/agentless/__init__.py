@@ -7,6 +7,7 @@ node without an agent, and the leader does the agent's work for them.
 ``registry``   the leader's handling of each request
 ``node_view``  presents one virtual node to the validation and permission rules of the agent API
 ``plans``      turns a registration into a command
+``senders``    keeps an application whose registration was refused from changing the instance that has its ID
 ``writes``     orders the writes of each instance, and enforces the limits
 ``timers``     the deadlines and unwritten outputs of TTL checks
 ``expiry``     acts on expired timers: marks a check critical, or removes an instance or an empty node

@@ -25,12 +25,13 @@ class AgentlessClient(ServerClient):
         response."""
         return {}
 
-    async def call(self, address: str, kind: str, request: Any, *, request_id: bytes = b"", wait_s: float = 0.0) -> Any:
-        """Returns the response to the request. After a write, waits briefly until this process's views reflect it."""
+    async def call(self, address: str, kind: str, request: Any, *, sender: str = "", request_id: bytes = b"", wait_s: float = 0.0) -> Any:
+        """Returns the response to the request. After a write, waits briefly until this process's views reflect it. ``sender`` is
+        the apparent address of a client of the shared node."""
         fields = {"client_address": address, kind: request}
         if kind in agentless_pb2.GetVirtualNodeRequest.DESCRIPTOR.fields_by_name:
             return getattr(await self._call("GetVirtualNode", agentless_pb2.GetVirtualNodeRequest(**fields), wait_s=wait_s), kind)
-        change = agentless_pb2.ChangeVirtualNodeRequest(**fields)
+        change = agentless_pb2.ChangeVirtualNodeRequest(sender_address=sender, **fields)
         self.changes[id(change)] = asyncio.get_running_loop().time()
         try:
             response = await self._call("ChangeVirtualNode", change, RetryPolicy.WITH_ID, request_id=request_id)

@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from rostra.catalog.agentless.senders import Senders
 from rostra.common.model.authors import LEADER
 from rostra.common.model.catalog import Registration, Service
 from rostra.common.model.keys import KeyOperation, KeyVerb
@@ -239,3 +240,22 @@ async def test_a_released_lock_does_not_return_and_a_recovery_serves_its_instanc
         assert not (await target.restore(file)).warnings
         locked = [name for name in sessions if target.store.keys.get(name.encode()).session]
         assert (locked, passing(target)) == (["timed"] if is_recovery else ["held", "timed"], ["a"])
+
+
+@pytest.mark.parametrize("has_new_leader", [False, True])
+@in_virtual_time
+async def test_a_refusal_does_not_lock_out_the_instance_behind_the_same_proxy(has_new_leader):
+    async with leading() as leader:
+
+        async def register(address):
+            request = {"service": {"id": "a", "name": "web", "address": address}, "checks": [ttl(10)]}
+            await leader.replica.client.call("", "register_service", request, sender="10.0.0.99")
+
+        await register("10.0.0.1")
+        if has_new_leader:
+            leader.role.agentless._senders = Senders()
+        with pytest.raises(Conflict):
+            await register("10.0.0.2")
+        await leader.replica.beat("a", sender="10.0.0.99")
+        await leader.replica.client.call("", "deregister_service", {"service_id": "a"}, sender="10.0.0.99")
+        assert passing(leader) == []
