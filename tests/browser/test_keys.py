@@ -266,10 +266,6 @@ def test_a_missing_key_is_not_mistaken_for_the_one_with_its_clean_name(visitor: 
     stored.write("config/twin", "clean")
     visitor.open("dc1/kv/?key=config//twin")
     expect(visitor.page.locator("main")).to_contain_text("Key not found.")
-    visitor.click("Create key")
-    value(visitor).fill("other")
-    write(visitor, "Create key")
-    assert (stored.value("config/twin"), stored.value("config//twin")) == (b"clean", b"other")
 
 
 def test_a_write_that_was_sent_offers_no_cancellation(visitor: Visitor, stored: Stored) -> None:

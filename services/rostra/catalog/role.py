@@ -60,7 +60,7 @@ from rostra.catalog.driver.leadership import LeadershipWatch
 from rostra.catalog.driver.log_time import LogTimeKeeper
 from rostra.catalog.driver.read_rounds import ReadRounds
 from rostra.catalog.federation.datacenters import ConnectToServer, DatacenterRouter, cannot_connect
-from rostra.catalog.kv.key_names import check_new_names
+from rostra.catalog.kv.key_names import check_new_names, refuse_aliases
 from rostra.catalog.kv.servicer import KeyValueServicer
 from rostra.catalog.links.channel import LinkChannel
 from rostra.catalog.links.dialling import Dialler
@@ -85,6 +85,7 @@ from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.authors import Author, AuthorKind
 from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.changes import Command
+from rostra.common.model.check_credentials import refuse_masked_checks
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.identity import Identity
 from rostra.common.model.key_rules import check_value_sizes
@@ -625,9 +626,11 @@ class CatalogRole:
         await self.reads.wait_until_fresh(Consistency.DEFAULT)
 
     def _admit(self, command: Command, author: Author) -> None:
-        """Raises an error if this server must not propose the command: for the size of a value, the name of a key, or a duplicate node
-        ID."""
+        """Raises an error if this server must not propose the command: for the size of a value, a masked check, the name of a key,
+        or a duplicate node ID."""
         check_value_sizes(command, self._settings.value_bytes(), self._identity.name)
+        refuse_masked_checks(command)
+        refuse_aliases(command, self.driver.state.store.keys, lambda: self.access.caller_with_accessor(author.accessor_id))
         if self._settings.validates_key_names:
             check_new_names(command, self.driver.state.store.keys.get)
         name, node_id = SENDER.get() or ((self._identity.name, self._identity.id) if author.kind is AuthorKind.AGENT else ("", ""))

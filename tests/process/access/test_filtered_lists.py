@@ -28,6 +28,7 @@ from rostra.v1 import (
 from tests.support.waiting import eventually
 
 from ..harness.deployment import Deployment, durable_agent
+from ..replicas.tokens import token_with
 from .entrances.routes import TABLE
 from .guarded import ROOT, ask
 
@@ -204,3 +205,10 @@ def test_settings_outlast_a_lost_right_but_not_a_deletion(node: Deployment, capl
         token.change(READ % "orders/")
         become({}, is_old=False)
     assert warnings(caplog) == ["settings under orders/: the token can no longer read 1 of them; using their last known values"] * 2
+
+
+def test_a_refused_key_name_does_not_reveal_a_hidden_key(node: Deployment) -> None:
+    token = token_with(node, "keys", 'key_prefix "app/" { policy = "write" } key "app/secret" { policy = "deny" }')
+    for key, status in (("secret", 200), ("open", 400)):
+        node.api.put(f"/v1/kv/app/{key}", "1").raise_for_status()
+        assert ask(node, token, f"/v1/kv/app//{key}", method="DELETE").status_code == status

@@ -7,7 +7,8 @@ from contextlib import closing
 import grpc
 import pytest
 
-from rostra.v1.keys_pb2 import PutKeyRequest
+from rostra.client import Refused, sync
+from rostra.v1.keys_pb2 import DeleteKeysRequest, PutKeyRequest
 from rostra.v1.keys_pb2_grpc import KeyValueServiceStub
 
 from ..harness.deployment import durable_agent
@@ -71,3 +72,26 @@ def test_existing_and_harmless_names_work(agent, key):
 @pytest.mark.parametrize("start", ["", "/", "./", "a/../", "%2F", "%ff/%2e%2e/", "../kv/"])
 def test_each_spelling_of_a_blocked_key_is_blocked(agent, start, query):
     assert send(agent, "GET", f"/v1/kv/{start}secret/x{query}")[0] == 403
+
+
+@pytest.mark.parametrize("alias", ["shop//color", "/shop/color", "shop/./color"])
+def test_no_interface_acknowledges_a_write_that_misses_the_key_which_a_read_returns(agent, alias):
+    assert send(agent, "PUT", "/v1/kv/shop/color", "blue") == (200, "true")
+    session = json.loads(send(agent, "PUT", "/v1/session/create", '{"NodeChecks": []}')[1])["ID"]
+    writes = [("PUT", query) for query in ("", "?cas=0", f"?acquire={session}", f"?release={session}")]
+    for method, query in (*writes, ("DELETE", ""), ("DELETE", "?cas=1"), ("DELETE", "?recurse")):
+        status, text = send(agent, method, f"/v1/kv/{alias}{query}", "red")
+        assert (status, "'shop/color' does" in text) == (400, True), (method, query)
+    for verb in ("set", "cas", "delete", "delete-cas", "delete-tree"):
+        assert send(agent, "PUT", "/v1/txn", json.dumps([{"KV": {"Verb": verb, "Key": alias}}]))[0] == 400, verb
+    with grpc.insecure_channel(agent.grpc_address) as channel, pytest.raises(grpc.RpcError, match="INVALID_ARGUMENT"):
+        KeyValueServiceStub(channel).DeleteKeys(DeleteKeysRequest(key=alias.encode()), timeout=60)
+    with sync.Client(agent.http_address) as client, pytest.raises(Refused, match="use that name"):
+        client.keys.delete(alias)
+    assert send(agent, "GET", f"/v1/kv/{alias}?raw") == (200, "blue")
+
+
+def test_a_literal_name_that_exists_stays_writable_beside_its_normalized_name(agent):
+    for method, key in (("PUT", "twin//a"), ("PUT", "twin/a"), ("PUT", "twin//a"), ("DELETE", "twin//?recurse"), ("DELETE", "none//a")):
+        assert send(agent, method, f"/v1/kv/{key}", "1") == (200, "true")
+    assert json.loads(send(agent, "GET", "/v1/kv/twin/?keys")[1]) == ["twin/a"]

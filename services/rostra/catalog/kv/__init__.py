@@ -2,5 +2,5 @@
 
 ``servicer``   KeyValueService
 ``versions``   builds a page of the key history
-``key_names``  rejects or logs new key names with a ``..`` segment
+``key_names``  rejects key names that could be mistaken for another key
 """

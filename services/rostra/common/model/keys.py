@@ -6,6 +6,7 @@ becomes one character (``key_text`` and ``key_bytes``).
 
 import codecs
 import enum
+import posixpath
 from typing import Final
 
 from msgspec import Struct
@@ -141,6 +142,19 @@ class TransactionResult(Struct, frozen=True):
 def key_text(key: bytes) -> str:
     """Converts a key or prefix to the string that names its topic or topic entry. The string sorts like the key."""
     return key.decode("latin-1")
+
+
+def normalized_key(key: bytes) -> bytes:
+    """Returns the key or prefix without a leading slash, and without empty, ``.`` and ``..`` segments. A trailing slash stays. Returns
+    ``key`` itself if ``..`` leads above the root, or if nothing but a ``.`` would remain."""
+    if b"//" not in key and b"/." not in key and not key.startswith((b"/", b".")):
+        return key
+    name, is_prefix = posixpath.normpath(key.lstrip(b"/")), key.endswith(b"/")
+    if name == b".":
+        return b"" if is_prefix else key
+    if name == b".." or name.startswith(b"../"):
+        return key
+    return name + b"/" if is_prefix else name
 
 
 def rule_name(key: bytes) -> str:

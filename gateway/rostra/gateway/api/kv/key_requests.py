@@ -2,7 +2,8 @@
 
 A key is the path after ``/v1/kv/``, percent-decoded once, as bytes. ``//``, ``..`` and a leading slash are part of it, and it need not be
 UTF-8. Consul redirects such a name to its *clean* form, without those segments, and a client that follows the redirect writes an empty
-value. So only reads use the clean form here, and only if they find nothing under the name itself.
+value. So only reads use the clean form here, and only if they find nothing under the name itself. The catalog then refuses
+writes to that name.
 """
 
 from typing import Final
@@ -10,7 +11,7 @@ from urllib.parse import unquote_to_bytes
 
 from msgspec.structs import replace
 
-from rostra.common.model.keys import KeyOperation, KeyVerb
+from rostra.common.model.keys import KeyOperation, KeyVerb, normalized_key
 from rostra.gateway.api.kv.session_requests import session_id
 from rostra.gateway.http.request import MAX_INDEX, Parameters, Request, clean_path
 from rostra.gateway.http.response import HttpError
@@ -35,11 +36,11 @@ def key_if_clean(raw_path: bytes) -> bytes | None:
 def with_clean_key(request: Request) -> Request | None:
     """Returns a copy of the request whose key has no empty, ``.`` or ``..`` segments. Returns None if the key has none, or if nothing of it
     would remain."""
-    path = PREFIX + key_of(request)
-    clean = clean_path(path)
-    if clean == path or not clean.startswith(PREFIX) or (clean == PREFIX and not is_list(request.parameters)):
+    key = key_of(request)
+    clean = normalized_key(key)
+    if clean == key or not (clean or is_list(request.parameters)):
         return None
-    return replace(request, raw_path=clean.replace(b"%", b"%25"))
+    return replace(request, raw_path=PREFIX + clean.replace(b"%", b"%25"))
 
 
 def is_list(parameters: Parameters) -> bool:
