@@ -1086,7 +1086,7 @@ Global___SetTokenRequest: _TypeAlias = SetTokenRequest  # noqa: Y015
 
 @_typing.final
 class SetTokenResponse(_message.Message):
-    """SetTokenResponse confirms that the agent uses the token, and has stored it if it is configured to."""
+    """SetTokenResponse confirms that the agent uses the token, and has stored it unless that is disabled."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -144,8 +144,11 @@ class ChangeVirtualNodeRequest(_message.Message):
     DEREGISTER_CHECK_FIELD_NUMBER: _builtins.int
     SET_MAINTENANCE_FIELD_NUMBER: _builtins.int
     CREATE_SESSION_FIELD_NUMBER: _builtins.int
+    SENDER_ADDRESS_FIELD_NUMBER: _builtins.int
     client_address: _builtins.str
     """IP address of the application, which selects the virtual node; empty: the shared node."""
+    sender_address: _builtins.str
+    """For the shared node: the apparent IP address of the application, if known."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, request ID, deadline, trace."""
@@ -185,10 +188,11 @@ class ChangeVirtualNodeRequest(_message.Message):
         deregister_check: _agent_pb2.DeregisterCheckRequest | None = ...,
         set_maintenance: _agent_pb2.SetMaintenanceRequest | None = ...,
         create_session: _sessions_pb2.CreateSessionRequest | None = ...,
+        sender_address: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["create_session", b"create_session", "deregister_check", b"deregister_check", "deregister_service", b"deregister_service", "header", b"header", "register_check", b"register_check", "register_service", b"register_service", "request", b"request", "set_maintenance", b"set_maintenance"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["client_address", b"client_address", "create_session", b"create_session", "deregister_check", b"deregister_check", "deregister_service", b"deregister_service", "header", b"header", "register_check", b"register_check", "register_service", b"register_service", "request", b"request", "set_maintenance", b"set_maintenance"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["client_address", b"client_address", "create_session", b"create_session", "deregister_check", b"deregister_check", "deregister_service", b"deregister_service", "header", b"header", "register_check", b"register_check", "register_service", b"register_service", "request", b"request", "sender_address", b"sender_address", "set_maintenance", b"set_maintenance"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_request: _TypeAlias = _typing.Literal["register_service", "deregister_service", "register_check", "deregister_check", "set_maintenance", "create_session"]  # noqa: Y015
     _WhichOneofArgType_request: _TypeAlias = _typing.Literal["request", b"request"]  # noqa: Y015

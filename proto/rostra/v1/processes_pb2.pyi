@@ -170,29 +170,124 @@ class GetListResponse(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class GenerationsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___StoreGeneration: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___StoreGeneration | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     PROCESSES_FIELD_NUMBER: _builtins.int
     NEW_FOR_MS_FIELD_NUMBER: _builtins.int
+    TOKEN_CHANGES_FIELD_NUMBER: _builtins.int
+    GENERATIONS_FIELD_NUMBER: _builtins.int
     new_for_ms: _builtins.int
     """The time since gossip started, if it started without a pinned cluster."""
     @_builtins.property
     def processes(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeProcess]:
         """As ListProcessesResponse.processes."""
 
+    @_builtins.property
+    def token_changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___TokenChange]:
+        """As ReportResponse.token_changes."""
+
+    @_builtins.property
+    def generations(self) -> _containers.MessageMap[_builtins.str, Global___StoreGeneration]:
+        """The latest generation of consensus and of local, if it is known."""
+
     def __init__(
         self,
         *,
         processes: _abc.Iterable[Global___NodeProcess] | None = ...,
         new_for_ms: _builtins.int | None = ...,
+        token_changes: _abc.Iterable[Global___TokenChange] | None = ...,
+        generations: _abc.Mapping[_builtins.str, Global___StoreGeneration] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_new_for_ms", b"_new_for_ms", "new_for_ms", b"new_for_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_new_for_ms", b"_new_for_ms", "new_for_ms", b"new_for_ms", "processes", b"processes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_new_for_ms", b"_new_for_ms", "generations", b"generations", "new_for_ms", b"new_for_ms", "processes", b"processes", "token_changes", b"token_changes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__new_for_ms: _TypeAlias = _typing.Literal["new_for_ms"]  # noqa: Y015
     _WhichOneofArgType__new_for_ms: _TypeAlias = _typing.Literal["_new_for_ms", b"_new_for_ms"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__new_for_ms) -> _WhichOneofReturnType__new_for_ms | None: ...
 
 Global___GetListResponse: _TypeAlias = GetListResponse  # noqa: Y015
+
+@_typing.final
+class StoreGeneration(_message.Message):
+    """StoreGeneration identifies the data of a role that a node runs only once."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NUMBER_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
+    number: _builtins.int
+    """Greater for later data."""
+    id: _builtins.str
+    """Random. Empty if the process has claimed no generation, and only knows the latest number."""
+    def __init__(
+        self,
+        *,
+        number: _builtins.int = ...,
+        id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "number", b"number"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StoreGeneration: _TypeAlias = StoreGeneration  # noqa: Y015
+
+@_typing.final
+class TokenChange(_message.Message):
+    """TokenChange is the last change of an agent token through the API."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TYPE_FIELD_NUMBER: _builtins.int
+    SECRET_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    SUPERSEDED_BY_FIELD_NUMBER: _builtins.int
+    type: _builtins.str
+    """As SetTokenRequest.type, but never an old name."""
+    secret: _builtins.str
+    """Empty if the token was removed."""
+    version: _builtins.int
+    """Greater for a later change. 0: unknown."""
+    @_builtins.property
+    def superseded_by(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The SHA-256 digests, in hexadecimal, of the secrets that were configured later. A process with one of them uses its configuration."""
+
+    def __init__(
+        self,
+        *,
+        type: _builtins.str = ...,
+        secret: _builtins.str = ...,
+        version: _builtins.int = ...,
+        superseded_by: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["secret", b"secret", "superseded_by", b"superseded_by", "type", b"type", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TokenChange: _TypeAlias = TokenChange  # noqa: Y015
 
 @_typing.final
 class NodeProcess(_message.Message):
@@ -374,9 +469,32 @@ class ReportRequest(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class GenerationsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___StoreGeneration: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___StoreGeneration | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     PROCESS_FIELD_NUMBER: _builtins.int
     ORDER_ID_FIELD_NUMBER: _builtins.int
     OUTCOME_FIELD_NUMBER: _builtins.int
+    TOKEN_CHANGES_FIELD_NUMBER: _builtins.int
+    GENERATIONS_FIELD_NUMBER: _builtins.int
     order_id: _builtins.int
     """The order that the outcome belongs to."""
     @_builtins.property
@@ -387,16 +505,26 @@ class ReportRequest(_message.Message):
     def outcome(self) -> Global___OrderOutcome:
         """One for each order; for logs, one for each group of lines."""
 
+    @_builtins.property
+    def token_changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___TokenChange]:
+        """With the caller's first status, and after each change: the changes that it knows, if their version is known."""
+
+    @_builtins.property
+    def generations(self) -> _containers.MessageMap[_builtins.str, Global___StoreGeneration]:
+        """With each status: the generations of the caller's Raft log and registrations, by role."""
+
     def __init__(
         self,
         *,
         process: Global___NodeProcess | None = ...,
         order_id: _builtins.int = ...,
         outcome: Global___OrderOutcome | None = ...,
+        token_changes: _abc.Iterable[Global___TokenChange] | None = ...,
+        generations: _abc.Mapping[_builtins.str, Global___StoreGeneration] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["outcome", b"outcome", "process", b"process"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["order_id", b"order_id", "outcome", b"outcome", "process", b"process"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["generations", b"generations", "order_id", b"order_id", "outcome", b"outcome", "process", b"process", "token_changes", b"token_changes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -412,6 +540,7 @@ class ReportResponse(_message.Message):
     TOKENS_FIELD_NUMBER: _builtins.int
     ORDER_ID_FIELD_NUMBER: _builtins.int
     ORDER_FIELD_NUMBER: _builtins.int
+    TOKEN_CHANGES_FIELD_NUMBER: _builtins.int
     order_id: _builtins.int
     """Not 0 for an order."""
     @_builtins.property
@@ -420,11 +549,15 @@ class ReportResponse(_message.Message):
 
     @_builtins.property
     def tokens(self) -> _containers.RepeatedCompositeFieldContainer[_agent_pb2.SetTokenRequest]:
-        """In the first response: the tokens that the API has set."""
+        """For processes that do not read token_changes: the tokens that the API has set."""
 
     @_builtins.property
     def order(self) -> Global___ProcessOrder:
         """Unset: the order with this ID is withdrawn."""
+
+    @_builtins.property
+    def token_changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___TokenChange]:
+        """In the first response, and after a process has reported a new change: the changes that gossip knows."""
 
     def __init__(
         self,
@@ -433,10 +566,11 @@ class ReportResponse(_message.Message):
         tokens: _abc.Iterable[_agent_pb2.SetTokenRequest] | None = ...,
         order_id: _builtins.int = ...,
         order: Global___ProcessOrder | None = ...,
+        token_changes: _abc.Iterable[Global___TokenChange] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["order", b"order"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["order", b"order", "order_id", b"order_id", "processes", b"processes", "tokens", b"tokens"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["order", b"order", "order_id", b"order_id", "processes", b"processes", "token_changes", b"token_changes", "tokens", b"tokens"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -513,6 +647,7 @@ class ProcessOrder(_message.Message):
     STOP_FIELD_NUMBER: _builtins.int
     LEAVE_RAFT_FIELD_NUMBER: _builtins.int
     DNS_NAME_FIELD_NUMBER: _builtins.int
+    TOKEN_VERSION_FIELD_NUMBER: _builtins.int
     reload: _builtins.bool
     """Read the configuration and the certificates again."""
     stats: _builtins.bool
@@ -527,6 +662,8 @@ class ProcessOrder(_message.Message):
     """For the process with consensus: remove this server from Raft. Others do nothing."""
     dns_name: _builtins.str
     """Resolve this name, if the process has the dns role."""
+    token_version: _builtins.int
+    """For token: as TokenChange.version."""
     @_builtins.property
     def token(self) -> _agent_pb2.SetTokenRequest:
         """Use this token."""
@@ -547,10 +684,11 @@ class ProcessOrder(_message.Message):
         stop: _builtins.bool = ...,
         leave_raft: _builtins.bool = ...,
         dns_name: _builtins.str = ...,
+        token_version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["dns_name", b"dns_name", "kind", b"kind", "leave_raft", b"leave_raft", "leaving_ms", b"leaving_ms", "logs", b"logs", "metrics", b"metrics", "reload", b"reload", "stats", b"stats", "stop", b"stop", "token", b"token"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dns_name", b"dns_name", "kind", b"kind", "leave_raft", b"leave_raft", "leaving_ms", b"leaving_ms", "logs", b"logs", "metrics", b"metrics", "reload", b"reload", "stats", b"stats", "stop", b"stop", "token", b"token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dns_name", b"dns_name", "kind", b"kind", "leave_raft", b"leave_raft", "leaving_ms", b"leaving_ms", "logs", b"logs", "metrics", b"metrics", "reload", b"reload", "stats", b"stats", "stop", b"stop", "token", b"token", "token_version", b"token_version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["reload", "token", "logs", "stats", "metrics", "leaving_ms", "stop", "leave_raft", "dns_name"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015

@@ -503,6 +503,7 @@ class ExecuteQueryRequest(_message.Message):
     WITHOUT_CHECK_OUTPUTS_FIELD_NUMBER: _builtins.int
     PAGED_FIELD_NUMBER: _builtins.int
     AFTER_FIELD_NUMBER: _builtins.int
+    ALLOW_PARENT_FIELD_NUMBER: _builtins.int
     query: _builtins.str
     """ID or name."""
     limit: _builtins.int
@@ -521,6 +522,8 @@ class ExecuteQueryRequest(_message.Message):
     """
     after: _builtins.str
     """Pagination cursor: the "next" value from the previous page."""
+    allow_parent: _builtins.bool
+    """For DNS: if no query has this name, but the name of one ends with a dot and this name, return "is_parent" instead of NOT_FOUND."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, deadline, trace."""
@@ -549,10 +552,11 @@ class ExecuteQueryRequest(_message.Message):
         without_check_outputs: _builtins.bool = ...,
         paged: _builtins.bool = ...,
         after: _builtins.str = ...,
+        allow_parent: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["forwarded", b"forwarded", "header", b"header", "options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "agent", b"agent", "client", b"client", "forwarded", b"forwarded", "header", b"header", "limit", b"limit", "near", b"near", "options", b"options", "paged", b"paged", "query", b"query", "without_check_outputs", b"without_check_outputs"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "agent", b"agent", "allow_parent", b"allow_parent", "client", b"client", "forwarded", b"forwarded", "header", b"header", "limit", b"limit", "near", b"near", "options", b"options", "paged", b"paged", "query", b"query", "without_check_outputs", b"without_check_outputs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -572,6 +576,7 @@ class ExecuteQueryResponse(_message.Message):
     META_FIELD_NUMBER: _builtins.int
     SORTED_FIELD_NUMBER: _builtins.int
     NEXT_FIELD_NUMBER: _builtins.int
+    IS_PARENT_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     """The service that was looked for."""
     dns_ttl: _builtins.str
@@ -584,6 +589,8 @@ class ExecuteQueryResponse(_message.Message):
     """Whether the nearest instances come first. Otherwise their order is random, except in pages."""
     next: _builtins.str
     """With "paged": the "after" value for the next page. Empty on the last page."""
+    is_parent: _builtins.bool
+    """With "allow_parent": no query was executed, because the name is only the DNS parent of a query's name."""
     @_builtins.property
     def instances(self) -> _containers.RepeatedCompositeFieldContainer[_catalog_pb2.ServiceInstance]:
         """Healthy instances: in random order, or the nearest first. UNIMPLEMENTED if they take more than 4 MiB: then set "limit" or "paged"."""
@@ -603,10 +610,11 @@ class ExecuteQueryResponse(_message.Message):
         meta: _common_pb2.ReadMeta | None = ...,
         sorted: _builtins.bool = ...,
         next: _builtins.str = ...,
+        is_parent: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["datacenter", b"datacenter", "dns_ttl", b"dns_ttl", "failovers", b"failovers", "instances", b"instances", "meta", b"meta", "next", b"next", "service", b"service", "sorted", b"sorted"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["datacenter", b"datacenter", "dns_ttl", b"dns_ttl", "failovers", b"failovers", "instances", b"instances", "is_parent", b"is_parent", "meta", b"meta", "next", b"next", "service", b"service", "sorted", b"sorted"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -26,7 +26,7 @@ from rostra.v1 import catalog_pb2 as rostra_dot_v1_dot_catalog__pb2
 from rostra.v1 import common_pb2 as rostra_dot_v1_dot_common__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1crostra/v1/registration.proto\x12\trostra.v1\x1a\x17rostra/v1/catalog.proto\x1a\x16rostra/v1/common.proto\"\x93\x01\n\x16RegisterProgramRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\x12-\n\x0cregistration\x18\x02 \x01(\x0b\x32\x17.rostra.v1.Registration\x12\x10\n\x08grace_ms\x18\x03 \x01(\r\x12\x0e\n\x06leaves\x18\x04 \x01(\x08\"@\n\x17RegisterProgramResponse\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x16\n\x0enext_within_ms\x18\x02 \x01(\r2s\n\x13RegistrationService\x12\\\n\x0fRegisterProgram\x12!.rostra.v1.RegisterProgramRequest\x1a\".rostra.v1.RegisterProgramResponse(\x01\x30\x01\x42\x34\n\trostra.v1B\x11RegistrationProtoP\x01Z\x12rostra/v1;rostrav1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1crostra/v1/registration.proto\x12\trostra.v1\x1a\x17rostra/v1/catalog.proto\x1a\x16rostra/v1/common.proto\"\xb0\x01\n\x16RegisterProgramRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\x12-\n\x0cregistration\x18\x02 \x01(\x0b\x32\x17.rostra.v1.Registration\x12\x10\n\x08grace_ms\x18\x03 \x01(\r\x12\x0e\n\x06leaves\x18\x04 \x01(\x08\x12\x1b\n\x13\x61\x64\x64ress_is_detected\x18\x05 \x01(\x08\"@\n\x17RegisterProgramResponse\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x16\n\x0enext_within_ms\x18\x02 \x01(\r2s\n\x13RegistrationService\x12\\\n\x0fRegisterProgram\x12!.rostra.v1.RegisterProgramRequest\x1a\".rostra.v1.RegisterProgramResponse(\x01\x30\x01\x42\x34\n\trostra.v1B\x11RegistrationProtoP\x01Z\x12rostra/v1;rostrav1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -35,9 +35,9 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\trostra.v1B\021RegistrationProtoP\001Z\022rostra/v1;rostrav1'
   _globals['_REGISTERPROGRAMREQUEST']._serialized_start=93
-  _globals['_REGISTERPROGRAMREQUEST']._serialized_end=240
-  _globals['_REGISTERPROGRAMRESPONSE']._serialized_start=242
-  _globals['_REGISTERPROGRAMRESPONSE']._serialized_end=306
-  _globals['_REGISTRATIONSERVICE']._serialized_start=308
-  _globals['_REGISTRATIONSERVICE']._serialized_end=423
+  _globals['_REGISTERPROGRAMREQUEST']._serialized_end=269
+  _globals['_REGISTERPROGRAMRESPONSE']._serialized_start=271
+  _globals['_REGISTERPROGRAMRESPONSE']._serialized_end=335
+  _globals['_REGISTRATIONSERVICE']._serialized_start=337
+  _globals['_REGISTRATIONSERVICE']._serialized_end=452
 # @@protoc_insertion_point(module_scope)

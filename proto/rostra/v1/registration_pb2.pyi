@@ -28,12 +28,17 @@ class RegisterProgramRequest(_message.Message):
     REGISTRATION_FIELD_NUMBER: _builtins.int
     GRACE_MS_FIELD_NUMBER: _builtins.int
     LEAVES_FIELD_NUMBER: _builtins.int
+    ADDRESS_IS_DETECTED_FIELD_NUMBER: _builtins.int
     grace_ms: _builtins.int
     """Grace period in milliseconds, 3000 to 3600000; 0: 10000. It is fixed at registration. A crashed application is removed after this
     period, or up to a third of it later.
     """
     leaves: _builtins.bool
     """Deregister the application immediately. The server confirms this and closes the stream."""
+    address_is_detected: _builtins.bool
+    """The client library detected the node's address, and the user gave none. A server with a network address then refuses a loopback
+    address with INVALID_ARGUMENT, because other machines could not reach the application.
+    """
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, trace. Only the first message needs it."""
@@ -52,10 +57,11 @@ class RegisterProgramRequest(_message.Message):
         registration: _catalog_pb2.Registration | None = ...,
         grace_ms: _builtins.int = ...,
         leaves: _builtins.bool = ...,
+        address_is_detected: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "registration", b"registration"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["grace_ms", b"grace_ms", "header", b"header", "leaves", b"leaves", "registration", b"registration"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_is_detected", b"address_is_detected", "grace_ms", b"grace_ms", "header", b"header", "leaves", b"leaves", "registration", b"registration"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
