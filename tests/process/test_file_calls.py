@@ -31,7 +31,7 @@ def program(no_file_calls):
 def test_a_node_uses_all_its_files_from_threads(tmp_path, program, layout):
     log = tmp_path / "rostra.log"
     flags = [f"-encrypt={OLD}", f"-log-file={log}", "-log-level=debug", "-log-rotate-bytes=9000", "-ui", "-enable-script-checks"]
-    access = 'acl { enabled = true, enable_token_persistence = true, tokens { initial_management = "root" } }'
+    access = 'acl { enabled = true, default_policy = "allow", tokens { initial_management = "root" } }'
     node = layout(tmp_path, *flags, f"-hcl={access}", "-hcl=auto_reload_config = true")
     node.program = program
     node.api.act_for("root")

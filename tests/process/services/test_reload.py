@@ -21,7 +21,8 @@ from ..harness.deployment import durable_agent, six_processes
 pytestmark = [pytest.mark.process, pytest.mark.ci]
 
 TOKEN = "aaaaaaaa-0000-4000-8000-000000000001"
-ALL_READERS = f'-hcl=acl {{ enabled = true tokens {{ initial_management = "{TOKEN}" }} }} telemetry {{ statsd_address = "127.0.0.1:9" }}'
+OPEN_ACLS = f'acl {{ enabled = true default_policy = "allow" tokens {{ initial_management = "{TOKEN}" }} }}'
+ALL_READERS = f'-hcl={OPEN_ACLS} telemetry {{ statsd_address = "127.0.0.1:9" }}'
 VALUES = {
     "node_meta": {"rack": "r1"},
     "service": {"name": "web"},

@@ -81,7 +81,7 @@ def test_requests_are_logged_and_a_stopped_service_is_explained_once(services):
 @pytest.mark.parametrize("cleaner", [pytest.param("systemd", marks=pytest.mark.interop("systemd-tmpfiles")), "regular files"])
 def test_a_cleaner_of_temporary_files_breaks_nothing(services, cleaner, tmp_path):
     for role in ("catalog", "dns", "gateway"):
-        services.commands[role].append("-hcl=acl { enabled = true }")
+        services.commands[role].append('-hcl=acl { enabled = true default_policy = "allow" }')
     services.start()
     (unused := services.data / "unused").touch()
     if cleaner == "systemd":

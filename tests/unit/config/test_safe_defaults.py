@@ -181,6 +181,7 @@ def test_a_lone_server_starts_with_its_clients_but_not_as_the_first_of_several(l
     [
         ((ACL,), "acl.default_policy", DENY),
         ((DENY,), "acl.require_https_for_jwks", "-hcl=acl { require_https_for_jwks = true }"),
+        ((DENY,), "acl.enable_token_persistence", "-hcl=acl { enable_token_persistence = false }"),
         ((), "disable_kv_key_validation", "-hcl=disable_kv_key_validation = true"),
         ((TLS,), "verify_server_hostname", "-hcl=verify_server_hostname = true"),
         ((), "bind_addr", "-bind=10.1.2.3"),
