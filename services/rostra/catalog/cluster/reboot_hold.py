@@ -18,7 +18,8 @@ MAX_HOLD_S: Final = 2.0
 
 
 class RebootHold:
-    """Ends for good once gossip has sent its list, and each rebooted node is marked."""
+    """Decides when the catalog may serve its first reads: once gossip has sent its member list and the leader has added ``OUTDATED_CHECK``
+    to every rebooted node, or after ``MAX_HOLD_S``. Later reads are never held."""
 
     def __init__(self, members: MemberTracker, store: Callable[[], Store]) -> None:
         self._members = members
