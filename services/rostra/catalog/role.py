@@ -47,6 +47,7 @@ from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.cluster.missing_nodes import MissingNodes
 from rostra.catalog.cluster.reboot_hold import RebootHold
 from rostra.catalog.cluster.server_links import ServerLinks
+from rostra.catalog.cluster.witness import Witness
 from rostra.catalog.console.servicer import ConsoleServicer
 from rostra.catalog.discovery.maintenance_servicer import MaintenanceServicer
 from rostra.catalog.discovery.registration_servicer import RegistrationServicer
@@ -261,10 +262,12 @@ class CatalogRole:
         self.missing_nodes = MissingNodes(
             datacenter=identity.datacenter, gossip=gossip, members=self.members, leadership=self.leadership, driver=self.driver, rng=rng
         )
+        self._witness = Witness(identity.name, self.members, self.leadership, lambda: self.stream_servicer.has_own_local)
         self.leader_loop = LeaderLoop(
             identity=identity,
             members=self.members,
             missing=self.missing_nodes,
+            witness=self._witness,
             disputed=self._consensus.disputed_failures,
             leadership=self.leadership,
             driver=self.driver,
@@ -462,6 +465,7 @@ class CatalogRole:
                 if not self._settings.observer:
                     tasks.create_task(self.members.run(), name="catalog: members")
                     tasks.create_task(self.missing_nodes.run(), name="catalog: missing nodes")
+                    tasks.create_task(self._witness.run(), name="catalog: witness")
                     tasks.create_task(self.leader_loop.run(), name="catalog: leader loop")
                     tasks.create_task(self.autopilot.run(), name="catalog: autopilot")
                     tasks.create_task(self.session_expiry.run(), name="catalog: sessions")

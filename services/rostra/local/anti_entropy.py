@@ -118,6 +118,18 @@ class AntiEntropy:
         """Whether any key must be sent now."""
         return bool(self._due_keys)
 
+    def has_unsent_failure(self) -> bool:
+        """Whether a due change would take an instance out of DNS: the removal of a service, or the failure of a check."""
+        return any(map(self._is_new_failure, self._due_keys))
+
+    def _is_new_failure(self, key: str) -> bool:
+        local, known = self._local_entry(key), self._refused_failures
+        if local is None:
+            return key.startswith("service")
+        if not isinstance(local, Check) or local.status is not HealthStatus.CRITICAL or known.is_critical_in_catalog(key):
+            return False
+        return not local.service_id or self._is_catalog_unreadable or known.may_be_in_catalog(local.service_id)
+
     def refusals(self) -> Iterator[RefusedEntry]:
         """Yields the refused registrations. The checks of a refused service are not listed separately."""
         for key, error in self._refusals.errors().items():

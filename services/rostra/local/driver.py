@@ -141,6 +141,10 @@ class LocalDriver:
         """Returns since when the oldest change has waited for the catalog, or None if none waits."""
         return self._push.lag()
 
+    def has_unsent_failure(self) -> bool:
+        """Whether a failed check or a deregistration waits for the catalog, so that a dead instance may still be in DNS."""
+        return self._push.has_unsent_failure()
+
     def load(self, definitions: Definitions, *, with_scripts: bool, is_moving: bool = False) -> None:
         """Loads the definitions of the files, and the stored registrations that no file defines. Stored script checks are left out unless
         ``with_scripts``. ``is_moving`` means that the node is being migrated from Consul. Raises ``RostraError``."""

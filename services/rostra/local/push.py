@@ -187,6 +187,10 @@ class Push:
         since, (failed_at, error) = next(iter(waiting.values())), self._last_error
         return Lag(since, f"Pending entries: {len(waiting):,}." + (f" Last error: {error}." if failed_at >= since else ""))
 
+    def has_unsent_failure(self) -> bool:
+        """Whether a failed check or a deregistration waits for the catalog, so that a dead instance may still be in DNS."""
+        return not self._refusal.is_refused and self._anti_entropy.has_unsent_failure()
+
     def permissions_changed(self) -> None:
         """Sends all refused entries again, because another token, or other permissions, may permit them."""
         self._anti_entropy.permissions_changed(asyncio.get_running_loop().time())

@@ -125,6 +125,10 @@ class RefusedFailures:
         """Whether the catalog may have the service."""
         return catalog_key(node_service_key(service_id)) in self._services_in_catalog
 
+    def is_critical_in_catalog(self, key: str) -> bool:
+        """Whether the catalog is known to have the check as critical."""
+        return key in self._critical_in_catalog
+
     def on_full_comparison(self, remote: Mapping[str, object], unseen: Iterable[str]) -> None:
         """Records the entries of the catalog. ``unseen`` are the keys of further services that it may have."""
         self._services_in_catalog = {*unseen, *(key for key, value in remote.items() if isinstance(value, Service))}
@@ -141,7 +145,8 @@ class RefusedFailures:
 
     def maybe_written(self, key: str, value: object) -> None:
         """Records a write whose result is unknown."""
-        self._critical_in_catalog.discard(key)
+        if not _is_failure(value):
+            self._critical_in_catalog.discard(key)
         if isinstance(value, Service):
             self._services_in_catalog.add(key)
 

@@ -187,6 +187,10 @@ class LocalRole:
         """Returns since when the oldest change of this node has waited for the catalog, or None if none waits."""
         return self._driver.lag()
 
+    def has_unsent_failure(self) -> bool:
+        """Whether a failed check or a deregistration waits for the catalog, so that a dead instance may still be in DNS."""
+        return self._driver.has_unsent_failure()
+
     def stats(self) -> Mapping[str, Mapping[str, str]]:
         driver = self._driver
         services, checks = driver.state.count()

@@ -111,6 +111,7 @@ class Hub:
     - ``upstreams`` lists the catalogs that the hub may connect to. ``home``, the catalog of this process's own server, is used whenever it
       works.
     - ``role`` is the hub's name in the first message of each stream (Hello), in which both sides introduce themselves.
+      ``runs_local`` adds there that this process has the local role.
     - ``datacenter`` names a remote datacenter, to which the catalogs then forward the streams.
     - ``in_process_writer`` and ``in_process_topics`` are direct interfaces to a catalog in this process: for writes, and for reads of one
       service or node.
@@ -129,6 +130,7 @@ class Hub:
         identity: Identity,
         *,
         role: str = "gateway",
+        runs_local: bool = False,
         datacenter: str = "",
         hold_s: float = HOLD_S,
         limits: HubLimits = DEFAULT_LIMITS,
@@ -145,7 +147,7 @@ class Hub:
         access = AccessMode.of(enabled=down_policy is not None, report_only=report_only)
 
         def connect(upstream: Upstream) -> CatalogStreamClient:
-            return CatalogStreamClient(upstream.channel, identity, role, datacenter, access)
+            return CatalogStreamClient(upstream.channel, identity, role, datacenter, access, runs_local=runs_local)
 
         self._write_hold_s = hold_s
         # never idle: an idle hub gets rare heartbeats, but permissions must be revoked as soon as the server is lost

@@ -35,9 +35,6 @@ class Statement:
 class Loss(enum.Enum):
     LAST_KNOWN_STATE = Statement(Harm.FAILED_INSTANCE_STAYS, "processes.md", "DNS and `stale` reads return the last known state")
     CHECKS_PAUSED = Statement(Harm.FAILED_INSTANCE_STAYS, "processes.md", "The node's health checks do not run while `local` is down")
-    NO_WITNESS = Statement(
-        Harm.FAILED_INSTANCE_STAYS, "processes.md", "If gossip is down too, only another server can mark the node critical"
-    )
     LOCAL_DOWN = Statement(
         Harm.NODE_CRITICAL,
         "processes.md",
@@ -89,5 +86,3 @@ def while_out_of_service(processes, layout, checker, *, has_waited):
         yield Loss.LAST_KNOWN_STATE
     if checker in processes and not has_waited:
         yield Loss.CHECKS_PAUSED
-    if processes >= {checker, "gossip"} and not layout.other_servers:
-        yield Loss.NO_WITNESS

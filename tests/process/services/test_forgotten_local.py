@@ -3,6 +3,7 @@
 import json
 import shutil
 import socket
+import uuid
 
 import pytest
 
@@ -19,8 +20,12 @@ FIRST_REPORT_S = 60
 
 
 def test_a_dead_instance_stays_out_of_dns_until_local_returns(tmp_path):
+    """Gossip has no token, so it cannot read the node's checks."""
     with site_in(tmp_path) as site:
-        server = site.server("server").serves()
+        site.token = str(uuid.uuid4())
+        site.flags.append('-hcl=acl { enabled = true default_policy = "deny" }')
+        tokens = f'agent = "{site.token}" default = "{site.token}"'
+        server = site.server("server", f'-hcl=acl {{ tokens {{ initial_management = "{site.token}" {tokens} }} }}').serves()
         client = site.machine("client", f"-retry-join={server.lan}")
         address = f"{client.host}:{free_port()}"
         client.start(*client.flags, f"-grpc-addr={address}", roles=("gossip",))
@@ -28,7 +33,7 @@ def test_a_dead_instance_stays_out_of_dns_until_local_returns(tmp_path):
 
         def start_local():
             flags = [f"-data-dir={tmp_path / 'local'}", f"-gossip={address}", f"-config-file={tmp_path / 'services.json'}", *site.flags]
-            client.processes.append(Running(site.program, site.directory, ["local", *flags]))
+            client.processes.append(Running(site.program, site.directory, ["local", *flags, f"-hcl=acl {{ tokens {{ {tokens} }} }}"]))
             return client.process
 
         def health():
@@ -52,12 +57,13 @@ def test_a_dead_instance_stays_out_of_dns_until_local_returns(tmp_path):
         shutil.rmtree(client.data)
         client.start(roles=("gossip",))
 
-        def is_announced():
+        def has_given_up():
             if resolves("dead"):
                 raise RuntimeError("the dead instance has returned to DNS")
-            return any(each["Tags"].get("down") == "local" for each in server.api.get("/v1/agent/members").json())
+            tags = next(each["Tags"] for each in server.api.get("/v1/agent/members").json() if each["Name"] == "client")
+            return "local" in tags and "awaits" not in tags
 
-        eventually(is_announced, FIRST_REPORT_S + SOON_S, "gossip reports that local is down")
+        eventually(has_given_up, FIRST_REPORT_S + SOON_S, "gossip no longer waits for local")
         eventually(lambda: node_id() != former_id and "local role does not run" in health()["Output"], SOON_S, "the new node is critical")
         assert not resolves("dead")
 

@@ -26,6 +26,7 @@ These serve ``/v1/console``, which the pages, ``rostra status``, ``rostra explai
 ``verdicts``       turns these facts into verdicts
 ``backups``        the verdict on whether the newest backup could restore the cluster
 ``troubles``       the verdicts on problems that processes and other nodes report about themselves
+``own_node``       the verdicts on what the leader has concluded about this node
 ``split_servers``  the verdict on the disks of a server that runs as several processes
 ``versions``       the verdict on peers that are too old
 ``runners``        the verdict on whether any agent runs the checks of external nodes

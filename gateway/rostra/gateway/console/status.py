@@ -26,6 +26,7 @@ from rostra.common.model.members import Member
 from rostra.common.model.processes import NodeProcess
 from rostra.common.model.runners import RUNNERS
 from rostra.common.model.servers import is_server
+from rostra.common.model.topics import Topic, TopicKind
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.role_clients.gossip import LAN, WAN
 from rostra.common.role_clients.secrets import RecoveryMark
@@ -38,6 +39,7 @@ from rostra.gateway.console.certificates import certificates
 from rostra.gateway.console.cluster_lists import QUERY_TIMEOUT_S, ClusterLists, visible
 from rostra.gateway.console.hidden import hidden_from
 from rostra.gateway.console.messages import Fields
+from rostra.gateway.console.own_node import own_node_verdicts
 from rostra.gateway.console.parameters import invalid
 from rostra.gateway.console.runners import agentless_verdict, runners_verdict, unrun_checks_verdict
 from rostra.gateway.console.split_servers import disks_verdict
@@ -83,6 +85,7 @@ class StatusEndpoint(EndpointGroup):
             replicas = tasks.create_task(self._replicas(request))
             connected: list[ConnectedReplica] = []
             runners = tasks.create_task(self._check_runners(request, connected))
+            own_node = tasks.create_task(self._check_own_node(request, members))
             check_tasks = {subject: tasks.create_task(_with_timeout(check)) for subject, check in checks.items()}
             server_processes = await self._cluster_lists.server_processes(request, await members or ())
         found = {subject: task.result() for subject, task in check_tasks.items()}
@@ -90,7 +93,8 @@ class StatusEndpoint(EndpointGroup):
         if refused := versions_verdict(visible([*(members.result() or ()), *wan_members.result()], request), connected):
             found["versions"] = refused
         found |= {subject: verdict for subject, verdict in runners.result().items() if verdict is not None}
-        for subject, verdict in self._check_troubles(request, processes, members.result(), hidden).items():
+        troubles = self._check_troubles(request, processes, members.result(), hidden)
+        for subject, verdict in (*troubles.items(), *own_node.result().items()):
             found[subject] = verdicts.merged(found[subject], verdict) if subject in found else verdict
         found["sync"] = verdicts.without_shared_error(found["sync"], found["servers"], self._backends.unreachable_reason())
         # Only one server reports that the cluster's data is lost, but that is critical at every node.
@@ -185,6 +189,18 @@ class StatusEndpoint(EndpointGroup):
         if unrun.count:
             runners = unrun_checks_verdict(unrun) if runners is None else verdicts.merged(runners, unrun_checks_verdict(unrun))
         return {"external": runners, "agentless": agentless_verdict(unrun.agentless) if unrun.HasField("agentless") else None}
+
+    async def _check_own_node(self, request: Request, members: Awaitable[Sequence[Member] | None]) -> dict[str, Verdict]:
+        """Returns the problems that the catalog shows for this node, by subject. A server outage is left to another verdict."""
+        name, reader = self._settings.node_name, self._backends.reader
+        if self._backends.replica is not None or request.permissions is UNCHECKED or not reader.contact.known_leader:
+            return {}
+        try:
+            topics = request.permissions.scope_topics((Topic(TopicKind.NODE, name),))
+            entries = list((await reader.read(topics, Consistency.STALE, timeout_s=QUERY_TIMEOUT_S)).views[0].values())
+        except RostraError:
+            return {"network": verdicts.query_failed("no server returned the health of this node")}
+        return own_node_verdicts(entries, next((each.tags for each in await members or () if each.name == name), {}))
 
     async def _check_services(self, processes: Sequence[NodeProcess], hidden: Sequence[str]) -> Verdict:
         return verdicts.forbidden(AGENT_READ) if "agent" in hidden else verdicts.services_verdict(processes)

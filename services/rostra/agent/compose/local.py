@@ -71,6 +71,7 @@ def build(process: ProcessContext, members: GossipClient, views: Views, control:
         before_repair=None if process.wiring.is_here("gossip") else partial(_wait_for_own_turn, process, control.node.own, views),
         before_write=partial(_claim_generation, control.node.own),
     )
+    control.node.own.has_unsent_failure = role.has_unsent_failure
     hub.callers.listen(count_change)  # the service list is filtered by token, so changed permissions change it
     count_change()
     if process.tokens is not None:

@@ -21,7 +21,6 @@ from rostra.agent.node.sole_roles import adopt_node_id
 from rostra.agent.parent import WORKER_VARIABLE
 from rostra.agent.process import Role
 from rostra.agent.vitals import Measure, Vitals
-from rostra.common.first_use import load
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.targets import UNIX
@@ -46,7 +45,6 @@ lazy from rostra.agent.layout.log_disk import LogDisk
 lazy from rostra.agent.layout.missing_flags import MissingFlags
 lazy from rostra.agent.layout.no_runner import NoRunner
 lazy from rostra.agent.layout.node_record import NodeRecord
-lazy from rostra.agent.layout.node_services import has_services
 lazy from rostra.agent.layout.role_links import RoleLink
 lazy from rostra.agent.layout.wrong_flags import WrongFlag, addressees
 lazy from rostra.agent.tls.contexts import server_context
@@ -98,16 +96,10 @@ def _build_relay(process: ProcessContext, own: OwnProcess, members: GossipClient
         identity,
         has_wan=identity.server and settings.ports.serf_wan > 0,
         admits=settings.admission.issues,
-        has_services=partial(_has_services, process),
         has_full_gateway=settings.roles.full_gateway,
         awaits_cluster=awaits_cluster(process),
         take_node_id=partial(adopt_node_id, process),
     )
-
-
-async def _has_services(process: ProcessContext, has_sign_of_local: bool) -> bool:
-    await load("the check for services of this node", "rostra.agent.layout.node_services")
-    return await has_services(process, needs_proof=not has_sign_of_local)
 
 
 def _build_telemetry(process: ProcessContext) -> list[Role]:

@@ -52,6 +52,7 @@ def build(process: ProcessContext, members: GossipClient, catalog: Service[Catal
     down_policy = _DOWN_POLICIES[settings.acl.down_policy] if settings.acl.enabled else None
     make_hub = partial(Hub, upstreams, identity, down_policy=down_policy, report_only=settings.acl.report_only, **shared)
     hub: Hub = make_hub(
+        runs_local=process.wiring.is_here("local"),
         in_process_writer=catalog.role.in_process_writer if catalog else None,
         in_process_topics=catalog.role.stream_servicer.one_shot_reads if catalog else None,
         expects_tokens=process.node_enforces,

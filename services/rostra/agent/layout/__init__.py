@@ -8,7 +8,6 @@
 ``role_links``      checks the connections to consensus and the catalog on other hosts
 ``dev_directory``   the directory in which the processes of a development node find each other
 ``without_local``   what the gateway serves on a node that does not run local; ``node_record`` registers such a node
-``node_services``   finds out whether such a node has services or checks
 ``no_runner``       warns that such a node runs no external checks
 ``log_disk``        measures the free space of a Raft log whose process does not run local
 """

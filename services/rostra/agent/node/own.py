@@ -72,6 +72,8 @@ class OwnProcess:
         """Why the process is not usable yet although its roles are ready, or an empty string."""
         self.pinned_cluster: Callable[[], str] = str
         """Returns the only cluster ID that this process accepts, or an empty string for any."""
+        self.has_unsent_failure: Callable[[], bool] = bool
+        """Returns whether the local role has a failed check or a deregistration that the catalog lacks."""
         self.log_node_id = ""
         """The node ID, if this process has a Raft log."""
         self.stores: Mapping[str, Store] = {}
@@ -137,6 +139,7 @@ class OwnProcess:
             pinned_cluster=self.pinned_cluster(),
             log_node_id=self.log_node_id,
             lacks_vote=self.started.is_set() and lacks_vote(self.engine),
+            has_unsent_failure=self.has_unsent_failure(),
         )
         for each in troubles.active():
             process.troubles.add(kind=each.kind, about=each.about, details=each.details)

@@ -13,8 +13,9 @@ The file ``roles.json`` keeps this state across restarts of gossip:
 - The latest generations of their data (see ``generations``).
 - If local shares the data directory, the machine's boot ID, because check results are invalid after a reboot.
 - Otherwise, the address at which local reached gossip, because local takes longer to find a new one.
+- Whether local has a failure that it could not send, so that a restart does not bring the dead instance back.
 
-Without the file, the catalog shows whether the node has had a local role.
+Without the file, gossip announces that it knows of no local role, and the leader decides whether the node needs one.
 """
 
 import asyncio
@@ -23,7 +24,7 @@ import itertools
 import logging
 import math
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -47,9 +48,13 @@ from rostra.common.model.identity import Identity
 from rostra.common.model.processes import (
     AWAITS_TAG,
     DOWN_TAG,
+    LOCAL_LIKELY,
+    LOCAL_TAG,
+    LOCAL_UNKNOWN,
     LOST_LOCAL,
     OUTDATED_RESULTS,
     ROLES_TAG,
+    UNSENT_FAILURE,
     ProcessState,
     RoleProcess,
     roles_tag,
@@ -75,7 +80,9 @@ BOOT_PREFIX: Final = "boot:"
 ADDRESS_PREFIX: Final = "at:"
 """The boot ID and gossip's address are stored as keys with these prefixes."""
 FORGOTTEN_KEY: Final = "forgotten"
-"""A key that means that gossip started without the file, and does not know yet whether the node has had a local role."""
+"""A key that means that gossip started with an empty data directory, and that no local role has reported since."""
+UNSENT_KEY: Final = "unsent"
+"""A key that means that the node has announced ``UNSENT_FAILURE``."""
 TICK_INTERVAL_S: Final = 1.0
 RESEND_LIST_AFTER_REPORTS: Final = 2
 """An unchanged list is sent after this many reports, to show that gossip is alive."""
@@ -89,7 +96,7 @@ DUPLICATE_EXPIRY_S: Final = 3.0
 admitted."""
 MAX_UNSENT: Final = 256
 _REPORTABLE_STATES: Final = (ProcessState.RUNNING.value, ProcessState.WAITING.value, ProcessState.STOPPED.value)
-_OWN_TAGS: Final = (AWAITS_TAG, DOWN_TAG, ROLES_TAG, TROUBLE_TAG, *HOST_TAGS.values())
+_OWN_TAGS: Final = (AWAITS_TAG, DOWN_TAG, LOCAL_TAG, ROLES_TAG, TROUBLE_TAG, *HOST_TAGS.values())
 
 type _Stored = dict[str, bool | dict[str, Host]]
 """The content of the file: for each role, whether it was down. Only a split server also has the key ``HOSTS_KEY``."""
@@ -157,25 +164,19 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         *,
         has_wan: bool = False,
         admits: bool = False,
-        has_services: Callable[[bool], Awaitable[bool]] | None = None,
         has_full_gateway: bool = False,
         awaits_cluster: bool = False,
         take_node_id: Callable[[str], None] | None = None,
     ) -> None:
-        """``has_services`` returns whether the catalog has entries of this node that need a local role, and may raise ``RostraError``. Its
-        argument says whether there is other evidence of that role.
+        """``awaits_cluster`` is true if the server will pin its cluster ID (store it as the only one to accept), but has none yet.
 
-        ``awaits_cluster`` is true if the server will pin its cluster ID (store it as the only one to accept), but has none yet.
         ``has_full_gateway`` is true if the gateway process also runs local. ``take_node_id`` makes gossip adopt the node ID of the Raft log
         (see ``sole_roles``).
         """
         self._take_node_id = take_node_id
         self._awaits_cluster = awaits_cluster
-        self._has_services = has_services
         self._own = own
         self._gossip = gossip
-        self._isolation = Isolation(gossip, identity.name, identity.datacenter)
-        """Decides when to announce that this node cannot reach any server."""
         self._directory = directory
         self._too_old: dict[str, str] = {}
         """The last logged refusal of an old process, by role. Such a process may retry several times a second."""
@@ -185,12 +186,12 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         # An operator who makes the server forget its cluster has chosen another Raft log.
         self._latest = LatestGenerations(self._stored, set(self._external_roles) - ({"consensus"} if awaits_cluster else set()))
         self._must_store = asyncio.Event()
-        may_have_forgotten_local = "local" in self._external_roles and (not self._stored or FORGOTTEN_KEY in self._stored)
-        self._awaits_full_gateway = may_have_forgotten_local and has_full_gateway
+        self._isolation = Isolation(gossip, identity.name, identity.datacenter, has_unsent_failure=UNSENT_KEY in self._stored)
+        """Decides when to announce that this node cannot reach any server."""
         # A missing file alone is no sign of loss, because an operator who removes a role deletes it. The gossip peers must be missing too.
-        has_lost_directory = directory is not None and (FORGOTTEN_KEY in self._stored or not (directory / "gossip" / "lan.peers").exists())
-        self._must_recall_local = may_have_forgotten_local and has_lost_directory and has_services is not None
-        """Whether it is unknown if the node has had a local role. That lasts until local reports or the catalog responds."""
+        is_empty = directory is not None and not self._stored and not (directory / "gossip" / "lan.peers").exists()
+        self._has_lost_directory = is_empty or FORGOTTEN_KEY in self._stored
+        self._has_sign_of_local = has_full_gateway or (directory is not None and (directory / "local").is_dir())
         self._local_key = next((key for key in self._stored if key.startswith((BOOT_PREFIX, ADDRESS_PREFIX))), "")
         """The file's key that records where the last local process ran, or an empty string if that is unknown."""
         self._local_id = ""
@@ -233,9 +234,21 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         return UNCHECKED_AFTER_TICKS if self._local_key == self._address_key else math.inf
 
     @property
+    def _knows_local(self) -> bool:
+        """Whether this process runs the local role, or another process has run it."""
+        return "local" not in self._external_roles or "local" in self._roster.to_expect
+
+    @property
+    def _former_local(self) -> str:
+        """The value of ``LOCAL_TAG``, or an empty string for no tag."""
+        if self._knows_local:
+            return ""
+        return LOCAL_LIKELY if self._has_sign_of_local else LOCAL_UNKNOWN if self._has_lost_directory else ""
+
+    @property
     def _awaits_local(self) -> bool:
-        """Whether a local role is expected, is not ready yet, and still has time."""
-        return self._roster.awaits_local and (self._awaits_full_gateway or self._must_recall_local or "local" in self._roster.to_expect)
+        """Whether a local role may run in another process, is not ready yet, and still has time."""
+        return self._roster.awaits_local and (bool(self._former_local) or "local" in self._roster.to_expect)
 
     @property
     def first_tags(self) -> dict[str, dict[str, str]]:
@@ -250,8 +263,12 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
             tags[LAN][DOWN_TAG] = ",".join(lacking)
         if self._roster.has_outdated_results:
             tags[LAN][AWAITS_TAG] = OUTDATED_RESULTS
+        elif self._isolation.has_unsent_failure and self._knows_local:
+            tags[LAN][AWAITS_TAG] = UNSENT_FAILURE
         elif self._awaits_local:
             tags[LAN][AWAITS_TAG] = "local"
+        if self._former_local:
+            tags[LAN][LOCAL_TAG] = self._former_local
         return tags
 
     def processes(self) -> Sequence[NodeProcess]:
@@ -464,8 +481,11 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
 
     async def _announce(self) -> bool:
         """Updates the gossip tags. Returns False if the next tick must repeat this: after a failure, and while a process has a trouble."""
-        local_troubles = {each.kind for process in self._roster.processes if "local" in process.roles for each in troubles_of(process)}
-        await self._isolation.update(asyncio.get_running_loop().time(), is_stale="stale_views" in local_troubles)
+        running = [each for each in self._roster.processes if "local" in each.roles and ProcessState(each.state).is_up]
+        is_stale = any(trouble.kind == "stale_views" for each in running for trouble in troubles_of(each))
+        await self._isolation.update(asyncio.get_running_loop().time(), is_stale=is_stale)
+        if any(map(self._isolation.follow, running)):
+            self._must_store.set()
         is_final = not any(each.troubles for each in self._roster.processes)
         for pool in self._pools:
             try:
@@ -536,8 +556,10 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         expected: _Stored = {**self._roster.to_expect, **dict.fromkeys(self._latest.keys, True)}
         if self._local_key and "local" in expected:
             expected[self._local_key] = True
-        if self._must_recall_local and "local" not in expected:
+        if self._has_lost_directory and not self._knows_local:
             expected[FORGOTTEN_KEY] = True
+        if self._isolation.has_unsent_failure:
+            expected[UNSENT_KEY] = True
         if self._hosts.by_role:
             expected[HOSTS_KEY] = dict(self._hosts.by_role)
         if self._directory is not None and expected != self._stored:
@@ -554,18 +576,6 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                 for role in self._external_roles:
                     if not self._roster.is_reported(role) and await on_disk((self._directory / f"{role}.sock").is_socket):
                         self._roster.expect(role)
-                await self._check_former_local(self._directory)
-
-    async def _check_former_local(self, directory: Path) -> None:
-        """Expects a local role if a former one has left services in the catalog. They would otherwise keep their last health status."""
-        if self._has_services is None or "local" not in self._external_roles or "local" in self._roster.to_expect:
-            return
-        has_evidence = self._awaits_full_gateway or await on_disk((directory / "local").is_dir)
-        with contextlib.suppress(RostraError):  # the next probe tries again
-            if (has_evidence or self._must_recall_local) and await self._has_services(has_evidence):
-                self._roster.expect("local")
-            self._has_services, self._must_recall_local = None, False
-            self._must_store.set()
 
 
 def _time_out(order: _Order) -> None:

@@ -3,6 +3,8 @@
 ``member_tracker``  the LAN members, as gossip reports them
 ``former_default``  stops a new server that would change the default ACL policy of its cluster
 ``admitted``        checks members against the admission records of a secure cluster; pure
+``trust``           decides whether a node's check results count; pure
+``witness``         what the leader observes for that decision without gossip
 ``reconcile``       compares members with the catalog, and returns the commands that correct it; pure
 ``leader_loop``     proposes these commands while this server is the leader
 ``reboot_hold``     holds the first reads until the leader has marked the rebooted nodes

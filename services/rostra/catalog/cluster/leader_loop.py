@@ -1,7 +1,8 @@
 """Keeps the catalog's nodes equal to gossip's member list while this server is the leader (docs/architecture.md, "A member fails").
 
 A member that changes is compared with the catalog immediately. All members are compared when this server becomes the leader, when gossip
-sends a full list, when a missing node's grace period ends, and every minute unless neither side has changed since they last agreed.
+sends a full list, when a missing node's grace period ends, when a conclusion of ``witness`` changes, and every minute unless neither side
+has changed since they last agreed.
 
 Each command is valid only in the term in which it was decided, so a former leader changes nothing. The other servers must confirm a
 member's failure (docs/design/fitness.md); one that they dispute is checked again later.
@@ -19,7 +20,15 @@ from typing import Final
 from rostra.catalog import metrics
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.cluster.missing_nodes import MissingNodes
-from rostra.catalog.cluster.reconcile import Reconciliation, ReconciliationKind, departures_first, reconcile, reconcile_missing
+from rostra.catalog.cluster.reconcile import (
+    Reconciliation,
+    ReconciliationKind,
+    departures_first,
+    reconcile,
+    reconcile_missing,
+    reconcile_without_gossip,
+)
+from rostra.catalog.cluster.witness import Witness
 from rostra.catalog.core.restore import PART_TIMEOUT_NS
 from rostra.catalog.driver.command_writer import CommandWriter
 from rostra.catalog.driver.driver import CatalogDriver
@@ -30,6 +39,7 @@ from rostra.common.model.catalog import RestorePart
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberStatus
+from rostra.common.model.processes import LOCAL_TAG
 from rostra.errors import BadRequest, Conflict, RostraError
 
 log = logging.getLogger("rostra.catalog")
@@ -68,6 +78,7 @@ class LeaderLoop:
         identity: Identity,
         members: MemberTracker,
         missing: MissingNodes,
+        witness: Witness,
         disputed: Callable[[Iterable[str]], Awaitable[set[str]]],
         leadership: LeadershipWatch,
         driver: CatalogDriver,
@@ -78,6 +89,7 @@ class LeaderLoop:
         self._identity = identity
         self._members = members
         self._missing = missing
+        self._witness = witness
         self._disputed = disputed
         self._postponed: set[str] = set()
         """The members whose failure was disputed. They are polled, because no event reports that the other servers now agree."""
@@ -167,17 +179,21 @@ class LeaderLoop:
 
     async def _reconcile(self, term: int, names: Iterable[str] | None) -> None:
         """Reconciles the members with these names, or all if ``names`` is None. An outdated list is skipped, because it could revive a dead
-        node."""
+        node. Only the leader's own node is reconciled then."""
         if not self._members.is_current:
+            await self._propose_all(term, reconcile_without_gossip(self._driver.state.store, self._identity.name, self._witness.own_trust))
             return
         if names is None:
             self._members.take_changes()
             # Missing nodes come first, because their names and IDs are unavailable to other members until they are critical.
             await self._propose_all(term, reconcile_missing(await self._missing.due()))
-            if (fingerprint := self._members.fingerprint(self._driver.state.store)) == self._agreed_fingerprint:
+            fingerprint = self._members.fingerprint(self._driver.state.store), self._witness.is_established
+            if fingerprint == self._agreed_fingerprint:
                 return
             changes = await self._compare(list(self._members.members.values()), dict(self._members.reaped))
-            self._agreed_fingerprint = None if changes else fingerprint
+            # The trust in a member with this tag depends on its services and checks, which the fingerprint does not cover.
+            may_change = any(LOCAL_TAG in each.tags for each in self._members.members.values())
+            self._agreed_fingerprint = None if changes or may_change else fingerprint
         else:
             members, reaped = self._members.members, self._members.reaped
             changed = [members[name] for name in names if name in members]
@@ -197,6 +213,7 @@ class LeaderLoop:
                 settled=self._members.settled,
                 named=self._members.trusted_named,
                 is_trusted=self._members.is_trusted,
+                is_established=self._witness.is_established,
             )
             await asyncio.sleep(0)
         return changes

@@ -15,12 +15,14 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from rostra.catalog.cluster.trust import Trust, trust_in
 from rostra.catalog.store.store import Store, fold
 from rostra.common.access.modes import NODE_TAG
 from rostra.common.model.catalog import (
     CONSUL_SERVICE,
     OUTDATED_CHECK,
     SERF_HEALTH,
+    UNCHECKED_OUTPUT,
     Check,
     Deregistration,
     HealthStatus,
@@ -29,7 +31,7 @@ from rostra.common.model.catalog import (
     Service,
 )
 from rostra.common.model.members import Member, MemberStatus
-from rostra.common.model.processes import AWAITS_TAG, OUTDATED_RESULTS, down_roles
+from rostra.common.model.processes import is_run_by_agent
 from rostra.common.model.runners import RUNNER_CHECK
 from rostra.common.model.servers import CLIENT_ROLE, ROLE_TAG, SERVER_ROLE, consul_service, is_rostra_agent, is_server, tagged_addresses
 from rostra.common.model.troubles import reaches_no_server
@@ -37,10 +39,9 @@ from rostra.common.model.troubles import reaches_no_server
 HEALTH_NAME: Final = "Serf Health Status"
 ALIVE_OUTPUT: Final = "Agent alive and reachable"
 FAILED_OUTPUT: Final = "Agent not live or unreachable"
-UNCHECKED_OUTPUT: Final = "Agent alive, but its local role does not run: nobody runs its checks"
 ISOLATED_OUTPUT: Final = "This runner gossips, but reaches no server."
 OUTDATED_NAME: Final = "Health Checker"
-OUTDATED_OUTPUT: Final = "The node has restarted, and its health checker has not started, or reaches no catalog. Its results are outdated."
+OUTDATED_OUTPUT: Final = "The node's check results are outdated: its health checker is not running, or cannot reach a server."
 
 _LIVING: Final = (MemberStatus.ALIVE, MemberStatus.LEAVING)
 
@@ -82,6 +83,7 @@ def reconcile(
     settled: bool,
     named: Callable[[str], Iterable[Member]],
     is_trusted: Callable[[Member], bool] = lambda member: True,
+    is_established: bool = False,
 ) -> Iterator[Reconciliation]:
     """Yields the changes that the catalog needs for ``members``, and for the members in ``reaped``.
 
@@ -90,7 +92,8 @@ def reconcile(
     never happen on a server that stays alone.
 
     ``named`` returns all members with a name, ignoring case. The departure of one is ignored while another represents the node. A member
-    for which ``is_trusted`` returns False can only cause the removal of a node that is already critical.
+    for which ``is_trusted`` returns False can only cause the removal of a node that is already critical. ``is_established`` is that of
+    ``trust_in``.
     """
     for member in members:
         if not is_rostra_agent(member.tags, datacenter):
@@ -99,8 +102,9 @@ def reconcile(
         match member.status:
             case MemberStatus.ALIVE if trusted:
                 yield from _isolated_runner(store, member)
-                yield from _outdated_results(store, member)
-                change = _reconcile_alive(store, member, datacenter)
+                trust = trust_in(store, member, is_established=is_established)
+                yield from _outdated_results(store, _stored_node(store, member), member.name, trust)
+                change = _reconcile_alive(store, member, trust, datacenter)
             case _ if _has_successor(store, member, named, datacenter):
                 change = None
             case MemberStatus.FAILED if settled and trusted:
@@ -116,6 +120,13 @@ def reconcile(
             change = _reconcile_gone(store, member, ReconciliationKind.REAPED, trusted=is_trusted(member))
             if change is not None and not _has_successor(store, member, named, datacenter):
                 yield change
+
+
+def reconcile_without_gossip(store: Store, own_name: str, trust: Trust) -> list[Reconciliation]:
+    """Returns the changes for the leader's own node while its gossip is down. A node without the results of an agent needs no mark."""
+    if trust is Trust.OUTDATED and not any(map(is_run_by_agent, store.checks_on(fold(own_name)))):
+        return []
+    return list(_outdated_results(store, store.nodes.get(fold(own_name)), own_name, trust))
 
 
 def departures_first(changes: Iterable[Reconciliation]) -> list[Reconciliation]:
@@ -156,21 +167,20 @@ def is_critical(store: Store, node: Node) -> bool:
 
 def has_unmarked_results(store: Store, member: Member) -> bool:
     """Whether the leader has yet to mark the member's check results as outdated."""
-    return member.status is MemberStatus.ALIVE and any(
-        each.kind is ReconciliationKind.OUTDATED for each in _outdated_results(store, member)
-    )
+    if member.status is not MemberStatus.ALIVE or trust_in(store, member, is_established=False) is not Trust.OUTDATED:
+        return False
+    return any(_outdated_results(store, _stored_node(store, member), member.name, Trust.OUTDATED))
 
 
-def _reconcile_alive(store: Store, member: Member, datacenter: str) -> Reconciliation | None:
+def _reconcile_alive(store: Store, member: Member, trust: Trust, datacenter: str) -> Reconciliation | None:
     """Returns the change that registers a living member, if one is needed. Its ``serfHealth`` is critical if nothing runs its checks."""
     old = store.nodes.get(fold(member.name))
     node = _node_from_member(old, member)
     service = consul_service(int(member.tags["port"]), member.tags.get("build", "")) if is_server(member.tags, datacenter) else None
     is_known = old is not None and (old.name, old.id, old.address) == (node.name, node.id, node.address)
     kind, check = ReconciliationKind.ALIVE, _serf_health(member.name, HealthStatus.PASSING, ALIVE_OUTPUT)
-    # ``AWAITS_TAG`` means that gossip has started, but the node's health checker has not reported yet.
-    stays_critical = AWAITS_TAG in member.tags and _health(store, member.name) is HealthStatus.CRITICAL
-    if stays_critical or "local" in down_roles(member.tags):
+    stays_critical = trust is not Trust.TRUSTED and _health(store, member.name) is HealthStatus.CRITICAL
+    if stays_critical or trust is Trust.UNCHECKED:
         kind, check = ReconciliationKind.UNCHECKED, _serf_health(member.name, HealthStatus.CRITICAL, UNCHECKED_OUTPUT)
     if is_known and _is_stored(store, check) and (service is None or _has_service(store, member, service)):
         return None
@@ -193,22 +203,21 @@ def _isolated_runner(store: Store, member: Member) -> Iterator[Reconciliation]:
         yield Reconciliation(ReconciliationKind.ISOLATED, member.name, Registration(node, skip_node_update=True, checks=(failed,)))
 
 
-def _outdated_results(store: Store, member: Member) -> Iterator[Reconciliation]:
+def _outdated_results(store: Store, node: Node | None, member: str, trust: Trust) -> Iterator[Reconciliation]:
     """Adds a failing node check while the node's other results are outdated, as after a reboot. Unlike ``serfHealth``, it invalidates no
     session.
 
-    The check is removed once the member's tags show that the local role has synced. Only the leader may remove it: the tags change after
-    that sync, and the leader would add the check again in between.
+    The check stays until the results are trusted again. Only the leader may remove it: the member's tags change after the local role has
+    synced, and the leader would add the check again in between.
     """
-    has_check = (fold(member.name), OUTDATED_CHECK) in store.checks
-    is_outdated = member.tags.get(AWAITS_TAG) == OUTDATED_RESULTS
-    if has_check == is_outdated or (node := _stored_node(store, member)) is None:
+    if node is None:
         return
-    if is_outdated:
+    has_check = (fold(node.name), OUTDATED_CHECK) in store.checks
+    if trust is Trust.OUTDATED and not has_check:
         check = Check(node=node.name, check_id=OUTDATED_CHECK, name=OUTDATED_NAME, status=HealthStatus.CRITICAL, output=OUTDATED_OUTPUT)
-        yield Reconciliation(ReconciliationKind.OUTDATED, member.name, Registration(node, skip_node_update=True, checks=(check,)))
-    elif AWAITS_TAG not in member.tags and "local" not in down_roles(member.tags):
-        yield Reconciliation(ReconciliationKind.CHECKED, member.name, Deregistration(node.name, check_id=OUTDATED_CHECK))
+        yield Reconciliation(ReconciliationKind.OUTDATED, member, Registration(node, skip_node_update=True, checks=(check,)))
+    elif trust is Trust.TRUSTED and has_check:
+        yield Reconciliation(ReconciliationKind.CHECKED, member, Deregistration(node.name, check_id=OUTDATED_CHECK))
 
 
 def _node_from_member(old: Node | None, member: Member) -> Node:

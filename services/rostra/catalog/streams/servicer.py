@@ -65,7 +65,7 @@ from rostra.common.model.secret import bounded_secret
 from rostra.common.model.servers import Datacenter
 from rostra.common.model.topics import KEYS_AND_SESSIONS, Topic, TopicKind, prefix_and_separator, token_topic
 from rostra.common.rpc.caller import SENDER, TOKEN
-from rostra.common.rpc.hello import check_hello, describe, make_hello, may_be_too_old
+from rostra.common.rpc.hello import check_hello, describe, make_hello, may_be_too_old, may_run_local
 from rostra.errors import BadRequest, Busy, NotReady, NotServed, PermissionDenied, Resync, RostraError, UnknownToken
 from rostra.v1 import catalog_pb2, catalog_stream_pb2, catalog_stream_pb2_grpc, common_pb2
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
@@ -115,6 +115,8 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         self.lists = TopicLists(parts)
         self.one_shot_reads = OneShotReads(parts)
         self._watches: set[Watcher] = set()
+        self._own_local_watches: set[Watcher] = set()
+        """Those from the process that runs the local role of this server."""
         self._watches_by_id: dict[int, Watcher] = {}
         """The Watch streams by the ID that their client chose, with which its Write stream and ``GetBarrier`` refer to them."""
         self._was_fresh = False
@@ -136,6 +138,11 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
     @property
     def watch_count(self) -> int:
         return len(self._watches)
+
+    @property
+    def has_own_local(self) -> bool:
+        """Whether the local role of this server has a Watch stream to this catalog."""
+        return bool(self._own_local_watches)
 
     def report_to_all(self) -> None:
         """Sends a heartbeat with this server's freshness on every Watch stream."""
@@ -224,6 +231,8 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         if self._access.refusal:  # access was refused in the meantime
             raise NotServed(self._access.refusal)
         self._watches.add(watch)
+        if may_run_local(opening.hello, self._identity):
+            self._own_local_watches.add(watch)
         if opening.watch_id:
             self._watches_by_id[opening.watch_id] = watch
         metrics.WATCHES.set(len(self._watches))
@@ -256,6 +265,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                 raise watch.error
         finally:
             self._watches.discard(watch)
+            self._own_local_watches.discard(watch)
             self.reports.remove(watch.report_recipient)
             if self._watches_by_id.get(opening.watch_id) is watch:
                 del self._watches_by_id[opening.watch_id]

@@ -23,6 +23,9 @@ from rostra.version import CONSUL_VERSION
 SERF_HEALTH: Final = "serfHealth"
 """ID of the check on every member's node that shows whether gossip sees the member alive."""
 
+UNCHECKED_OUTPUT: Final = "Agent alive, but its local role does not run: nobody runs its checks"
+"""The output of a ``SERF_HEALTH`` check that is critical although gossip sees the member alive."""
+
 OUTDATED_CHECK: Final = "_node_unchecked"
 """ID of the critical check on a node whose other check results are outdated, as after a reboot."""
 

@@ -7,6 +7,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from rostra.common.model.catalog import CONSUL_SERVICE, LEADER_CHECKS, NO_DEFINITION, Check, Service
 from rostra.common.model.troubles import Trouble
 
 DOWN_TAG: Final = "down"
@@ -17,6 +18,15 @@ AWAITS_TAG: Final = "awaits"
 critical meanwhile."""
 OUTDATED_RESULTS: Final = "local,results"
 """The value of ``AWAITS_TAG`` while the results of the node's checks must not count, as after a reboot."""
+UNSENT_FAILURE: Final = "server"
+"""The value of ``AWAITS_TAG`` if the node has lost its servers, until it has sent them its failed checks and deregistrations."""
+LOCAL_TAG: Final = "local"
+"""A tag that means that gossip knows of no local role, although the node may have had one. Only the catalog can show whether it needs one
+(``misses_local``)."""
+LOCAL_UNKNOWN: Final = "unknown"
+"""The value of ``LOCAL_TAG`` if gossip has started with an empty data directory."""
+LOCAL_LIKELY: Final = "likely"
+"""The value of ``LOCAL_TAG`` if the data directory has the files of a local role, or ``full_gateway`` is set."""
 ROLES_TAG: Final = "roles"
 """The tag with the state of each role, such as ``roles=rdww-r``: the first letter of the state of each of ``NODE_ROLES``, or ``-`` for a
 role that the node does not run. A server sets it only while it has lost consensus or its catalog, because its server port may then be
@@ -108,3 +118,18 @@ def roles_in(tags: Mapping[str, str]) -> list[RoleProcess]:
 def down_roles(tags: Mapping[str, str]) -> Collection[str]:
     """Returns the roles that a member with these tags lacks."""
     return tags[DOWN_TAG].split(",") if DOWN_TAG in tags else ()
+
+
+def misses_local(tags: Mapping[str, str], services: Iterable[Service], checks: Iterable[Check]) -> bool:
+    """Whether a member's gossip knows of no local role, although these entries of its node need one.
+
+    Without another sign of that role, only a check that an agent has run counts: clients can register the other entries in the catalog.
+    """
+    if tags.get(LOCAL_TAG) == LOCAL_LIKELY:
+        return any(each.id != CONSUL_SERVICE for each in services) or any(each.check_id.lower() not in LEADER_CHECKS for each in checks)
+    return LOCAL_TAG in tags and any(map(is_run_by_agent, checks))
+
+
+def is_run_by_agent(check: Check) -> bool:
+    """Whether an agent runs this check of the catalog. An agent sends a check's type, but not its definition."""
+    return check.type not in ("", "maintenance") and check.definition == NO_DEFINITION

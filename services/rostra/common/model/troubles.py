@@ -131,7 +131,7 @@ KINDS: Final[Mapping[str, TroubleKind]] = {
         "network",
         False,
         "The node is alive in gossip, but cannot reach a server that has a leader. "
-        "As a result, the status of its checks is stale, and dead instances may stay in DNS.",
+        "As a result, the status of its checks is stale, and all its services leave DNS if one fails.",
         "Open the server port (by default 8300) for that node, or stop its agent. Run rostra status on that node to see the last error.",
     ),
     "name_taken": TroubleKind(

@@ -105,15 +105,23 @@ class CatalogStreamClient:
     """Opens Watch and Write streams on a channel, which the caller must close.
 
     ``role`` and ``access`` are the caller's role and access control mode. With ``datacenter``, the catalog forwards the streams to that
-    datacenter.
+    datacenter. ``runs_local`` is true if the caller's process has the local role.
     """
 
     def __init__(
-        self, channel: aio.Channel, identity: Identity, role: str, datacenter: str = "", access: AccessMode = AccessMode.UNKNOWN
+        self,
+        channel: aio.Channel,
+        identity: Identity,
+        role: str,
+        datacenter: str = "",
+        access: AccessMode = AccessMode.UNKNOWN,
+        *,
+        runs_local: bool = False,
     ) -> None:
         self._stub = CatalogStreamServiceStub(channel)
         self.is_in_process = isinstance(channel, InProcessChannel)
         self._hello = make_hello(identity, role, datacenter=datacenter, access=access)
+        self._hello.runs_local = runs_local
         self._is_own_datacenter = not datacenter
 
     def watch(self, position: LogPosition | None = None, *, receipts: bool = False, may_wait: bool = False) -> WatchStream:

@@ -47,6 +47,12 @@ def may_be_too_old(hello: common_pb2.Hello) -> bool:
     return hello.protocol_max == 1
 
 
+def may_run_local(hello: common_pb2.Hello, node: Identity) -> bool:
+    """Whether the sender may be the process with the local role of ``node``. An old process does not say, so any of them may be."""
+    is_of_node = hello.node.datacenter == node.datacenter and (hello.node.id == node.id or hello.node.name == node.name)
+    return is_of_node and (hello.runs_local or may_be_too_old(hello))
+
+
 def version_note(error: RostraError | TimeoutError) -> str:
     """Returns a suffix for the text of an error that ``error`` has caused. It is empty unless a server was refused as too old."""
     return f": {too_old_message('the server')}" if TOO_OLD in str(error) else ""

@@ -11,7 +11,8 @@ import pytest
 from rostra.agent.node.link import Link
 from rostra.agent.node.relay import Relay
 from rostra.common.model.identity import Identity
-from rostra.errors import NoLeader
+from rostra.common.model.members import Member, MemberStatus
+from rostra.common.telemetry import troubles
 from rostra.v1.processes_pb2 import GetListRequest
 from rostra.v1.processes_pb2_grpc import add_ProcessServiceServicer_to_server
 from tests.support.virtual_time import in_virtual_time
@@ -19,6 +20,7 @@ from tests.support.virtual_time import in_virtual_time
 from .small_node import Tags, World, own
 
 AWAITS, OUTDATED, DOWN = {"awaits": "local"}, {"awaits": "local,results"}, {"down": "local"}
+UNKNOWN, LIKELY = {"local": "unknown"}, {"local": "likely"}
 
 
 @pytest.fixture
@@ -30,11 +32,6 @@ def directory(monkeypatch):
     monkeypatch.setattr("rostra.agent.node.relay.PROBE_INTERVAL_S", 3600)
     with TemporaryDirectory(dir="/tmp") as name:  # short enough for a socket
         yield Path(name)
-
-
-@pytest.fixture
-def probing(directory, monkeypatch):
-    monkeypatch.setattr("rostra.agent.node.relay.PROBE_INTERVAL_S", 2)
 
 
 @asynccontextmanager
@@ -51,7 +48,7 @@ async def gossip(directory, address="10.0.0.1:8511", **options):
 
 async def first_run(directory, *roles):
     async with gossip(directory) as (world, _, tags):
-        assert tags.tags == {}
+        assert tags.tags == AWAITS | UNKNOWN
         for role in roles:
             await world.node(own(role))
         await asyncio.sleep(5)
@@ -141,15 +138,6 @@ async def test_a_critical_node_stays_critical_until_its_checker_has_synced_or_fo
         assert tags.tags == {}
 
 
-@in_virtual_time
-async def test_a_gossip_that_lost_its_directory_awaits_a_full_gateway_but_does_not_require_it(directory):
-    async with gossip(directory, has_full_gateway=True) as (_, _, tags):
-        await asyncio.sleep(55)
-        assert tags.tags == AWAITS
-        await asyncio.sleep(10)
-        assert tags.tags == {}
-
-
 @pytest.mark.parametrize(("awaits_cluster", "roles"), [(False, ["gossip", "local", "dns"]), (True, ["gossip", "local"])])
 @in_virtual_time
 async def test_a_new_cluster_has_had_no_dns(directory, awaits_cluster, roles):
@@ -205,65 +193,67 @@ async def test_a_local_that_is_added_has_time_to_start(directory, has_full_gatew
         assert tags.tags == {}
 
 
-class Catalog:
-    """Has results of the node's checks, or not. None: it does not respond."""
-
-    def __init__(self, has_results):
-        self.has_results = has_results
-
-    async def has_services(self, *_):
-        if self.has_results is None:
-            raise NoLeader
-        return self.has_results
-
-
-@pytest.mark.parametrize("has_full_gateway", [False, True])
+@pytest.mark.parametrize(
+    ("has_full_gateway", "files", "sign"), [(False, [], UNKNOWN), (True, [], LIKELY), (False, ["gossip/lan.peers", "local/state"], LIKELY)]
+)
 @in_virtual_time
-async def test_a_gossip_that_lost_its_directory_requires_the_local_that_left_results(directory, probing, has_full_gateway):
-    options = {"has_services": Catalog(has_results=True).has_services, "has_full_gateway": has_full_gateway}
-    async with gossip(directory, **options) as (world, _, tags):
-        for _ in range(130):
-            assert tags.tags in (AWAITS, DOWN)
-            await asyncio.sleep(0.5)
-        assert tags.tags == DOWN
+async def test_a_gossip_says_that_it_knows_no_local_until_one_reports(directory, has_full_gateway, files, sign):
+    for name in files:
+        create(directory / name)
+    for _ in range(2):  # a restart changes nothing
+        async with gossip(directory, has_full_gateway=has_full_gateway) as (world, _, tags):
+            await world.node(own("dns"))
+            await asyncio.sleep(55)
+            assert tags.tags == AWAITS | sign
+            await asyncio.sleep(10)
+            assert tags.tags == sign
+        create(directory / "gossip/lan.peers")
+    async with gossip(directory, has_full_gateway=has_full_gateway) as (world, _, tags):
         await world.node(own("local"))
         await asyncio.sleep(5)
         assert tags.tags == {}
-
-
-@pytest.mark.parametrize(("has_results", "announced"), [(True, DOWN), (False, {})])
-@in_virtual_time
-async def test_a_restart_before_the_catalog_responds_repeats_the_query(directory, probing, has_results, announced):
-    catalog = Catalog(has_results=None)
-    async with gossip(directory, has_services=catalog.has_services) as (world, _, tags):
-        await world.node(own("dns"))
-        await asyncio.sleep(30)
+    async with gossip(directory, has_full_gateway=has_full_gateway) as (_, _, tags):
         assert tags.tags == AWAITS
-    catalog.has_results = has_results
-    async with gossip(directory, has_services=catalog.has_services) as (_, _, tags):
-        assert tags.tags == AWAITS
-        await asyncio.sleep(65)
-        assert tags.tags == announced
+
+
+def create(file):
+    file.parent.mkdir(exist_ok=True)
+    file.touch()
 
 
 @in_virtual_time
-async def test_a_node_that_remembers_no_local_does_not_require_one_for_later_registrations(directory, probing):
-    catalog = Catalog(has_results=False)
-    async with gossip(directory, has_services=catalog.has_services) as (world, _, tags):
-        await world.node(own("dns"))
-        await asyncio.sleep(5)
-        assert tags.tags == {}
-    catalog.has_results = True
-    async with gossip(directory, has_services=catalog.has_services) as (_, _, tags):
-        assert tags.tags == {}
-        await asyncio.sleep(65)
-        assert tags.tags == {}
-
-
-@in_virtual_time
-async def test_a_local_that_an_operator_has_removed_is_not_recalled_for_its_leftover_checks(directory, probing):
-    (directory / "gossip").mkdir()
-    (directory / "gossip/lan.peers").touch()
-    async with gossip(directory, has_services=Catalog(has_results=True).has_services) as (_, _, tags):
+async def test_a_local_that_an_operator_has_removed_is_not_recalled_for_its_leftover_checks(directory):
+    create(directory / "gossip/lan.peers")
+    async with gossip(directory) as (_, _, tags):
         await asyncio.sleep(100)
+        assert tags.tags == {}
+
+
+@pytest.mark.parametrize("servers_are_up", [True, False])
+@in_virtual_time
+async def test_an_unsent_failure_is_announced_from_the_isolation_until_it_is_sent(directory, request, servers_are_up):
+    async def list_members(*_):
+        server = Member("s", "10.0.0.2", 8301, {"role": "rostra", "dc": "dc1", "port": "8300"}, MemberStatus.ALIVE, incarnation=0)
+        return [server] * servers_are_up, True
+
+    request.addfinalizer(troubles.forget_all)
+    async with gossip(directory) as (world, _, tags):
+        tags.list_members = list_members
+        (checker := own("local")).has_unsent_failure = lambda: True
+        await world.node(checker)
+        await asyncio.sleep(30)
+        assert tags.tags == {}
+        troubles.report("stale_views", "")
+        await asyncio.sleep(30)
+        assert tags.tags == ({"awaits": "server", "trouble": "no_server"} if servers_are_up else {})
+        troubles.clear("stale_views")
+        await asyncio.sleep(5)
+        assert tags.tags == ({"awaits": "server"} if servers_are_up else {})
+    async with gossip(directory) as (world, _, tags):
+        (checker := own("local")).waits_for = "its first sync"
+        await world.node(checker)
+        await asyncio.sleep(100)
+        assert tags.tags == ({"awaits": "server"} if servers_are_up else {})
+        checker.waits_for = ""
+        await asyncio.sleep(5)
         assert tags.tags == {}

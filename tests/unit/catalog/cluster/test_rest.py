@@ -37,7 +37,7 @@ async def resting_server(size, *, leads=True):
         for command in commands:
             await world.role.writes.write(command)
     world.consensus.lead(2, here=leads)
-    await asyncio.sleep(RECONCILE_S + 1.1)  # between two beats
+    await asyncio.sleep(2 * RECONCILE_S + 1.1)  # the leader is established, and between two beats
     try:
         yield world
     finally:
