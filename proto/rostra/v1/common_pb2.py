@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16rostra/v1/common.proto\x12\trostra.v1\"<\n\x0cNodeIdentity\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x12\n\ndatacenter\x18\x03 \x01(\t\"\xe3\x01\n\x05Hello\x12\x14\n\x0cprotocol_min\x18\x01 \x01(\r\x12\x14\n\x0cprotocol_max\x18\x02 \x01(\r\x12\x12\n\ncluster_id\x18\x03 \x01(\t\x12%\n\x04node\x18\x04 \x01(\x0b\x32\x17.rostra.v1.NodeIdentity\x12\x12\n\ndatacenter\x18\x06 \x01(\t\x12\x0c\n\x04role\x18\x05 \x01(\t\x12%\n\x06\x61\x63\x63\x65ss\x18\x10 \x01(\x0e\x32\x15.rostra.v1.AccessMode\x12\x16\n\x0e\x61\x63\x63\x65ss_refusal\x18\x11 \x01(\t\x12\x12\n\nprocess_id\x18\x12 \x01(\t\"s\n\rRequestHeader\x12\x12\n\ndatacenter\x18\x01 \x01(\t\x12\x12\n\nrequest_id\x18\x02 \x01(\x0c\x12\x11\n\tsecondary\x18\x06 \x01(\t\x12\x12\n\ntimeout_ms\x18\x03 \x01(\r\x12\x13\n\x0btraceparent\x18\x04 \x01(\t\"o\n\x0bReadOptions\x12+\n\x0b\x63onsistency\x18\x01 \x01(\x0e\x32\x16.rostra.v1.Consistency\x12\x12\n\nwait_index\x18\x02 \x01(\x04\x12\x0f\n\x07wait_ms\x18\x03 \x01(\r\x12\x0e\n\x06\x66ilter\x18\x04 \x01(\t\"\x87\x01\n\x08ReadMeta\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x14\n\x0cknown_leader\x18\x02 \x01(\x08\x12\x17\n\x0flast_contact_ms\x18\x03 \x01(\x04\x12+\n\x0b\x63onsistency\x18\x04 \x01(\x0e\x32\x16.rostra.v1.Consistency\x12\x10\n\x08may_hide\x18\x05 \x01(\x08\"\xa0\x01\n\x0b\x45rrorDetail\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\r\n\x05\x66ield\x18\x03 \x01(\t\x12\x0e\n\x06leader\x18\x04 \x01(\t\x12\x16\n\x0eretry_after_ms\x18\x05 \x01(\r\x12\r\n\x05tried\x18\x06 \x03(\t\x12\x1a\n\rrequest_field\x18\x07 \x01(\tH\x00\x88\x01\x01\x42\x10\n\x0e_request_field\"f\n\x10\x43onnectedReplica\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\t\x12\x12\n\nis_gateway\x18\x03 \x01(\x08\x12\x0f\n\x07\x61\x64\x64ress\x18\x04 \x01(\t\x12\x0e\n\x06\x61ge_ms\x18\x05 \x01(\r\"R\n\x0fHeartbeatHealth\x12\x10\n\x08\x64\x65lay_ms\x18\x01 \x01(\x04\x12\x14\n\x0clate_replica\x18\x02 \x01(\t\x12\x17\n\x0frecent_expiries\x18\x03 \x01(\r*j\n\nAccessMode\x12\x1b\n\x17\x41\x43\x43\x45SS_MODE_UNSPECIFIED\x10\x00\x12\x13\n\x0f\x41\x43\x43\x45SS_MODE_OFF\x10\x01\x12\x16\n\x12\x41\x43\x43\x45SS_MODE_REPORT\x10\x02\x12\x12\n\x0e\x41\x43\x43\x45SS_MODE_ON\x10\x03*v\n\x0b\x43onsistency\x12\x1b\n\x17\x43ONSISTENCY_UNSPECIFIED\x10\x00\x12\x17\n\x13\x43ONSISTENCY_DEFAULT\x10\x01\x12\x1a\n\x16\x43ONSISTENCY_CONSISTENT\x10\x02\x12\x15\n\x11\x43ONSISTENCY_STALE\x10\x03*\xbb\x01\n\nAuthorKind\x12\x1b\n\x17\x41UTHOR_KIND_UNSPECIFIED\x10\x00\x12\x17\n\x13\x41UTHOR_KIND_UNKNOWN\x10\x01\x12\x19\n\x15\x41UTHOR_KIND_ANONYMOUS\x10\x02\x12\x15\n\x11\x41UTHOR_KIND_TOKEN\x10\x03\x12\x15\n\x11\x41UTHOR_KIND_AGENT\x10\x04\x12\x16\n\x12\x41UTHOR_KIND_LEADER\x10\x05\x12\x16\n\x12\x41UTHOR_KIND_EXPIRY\x10\x06*\x8f\x01\n\x0fGatewayPresence\x12 \n\x1cGATEWAY_PRESENCE_UNSPECIFIED\x10\x00\x12\x1c\n\x18GATEWAY_PRESENCE_UNKNOWN\x10\x01\x12\x1e\n\x1aGATEWAY_PRESENCE_CONNECTED\x10\x02\x12\x1c\n\x18GATEWAY_PRESENCE_MISSING\x10\x03\x42.\n\trostra.v1B\x0b\x43ommonProtoP\x01Z\x12rostra/v1;rostrav1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16rostra/v1/common.proto\x12\trostra.v1\"<\n\x0cNodeIdentity\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x12\n\ndatacenter\x18\x03 \x01(\t\"\xf7\x01\n\x05Hello\x12\x14\n\x0cprotocol_min\x18\x01 \x01(\r\x12\x14\n\x0cprotocol_max\x18\x02 \x01(\r\x12\x12\n\ncluster_id\x18\x03 \x01(\t\x12%\n\x04node\x18\x04 \x01(\x0b\x32\x17.rostra.v1.NodeIdentity\x12\x12\n\ndatacenter\x18\x06 \x01(\t\x12\x0c\n\x04role\x18\x05 \x01(\t\x12%\n\x06\x61\x63\x63\x65ss\x18\x10 \x01(\x0e\x32\x15.rostra.v1.AccessMode\x12\x16\n\x0e\x61\x63\x63\x65ss_refusal\x18\x11 \x01(\t\x12\x12\n\nprocess_id\x18\x12 \x01(\t\x12\x12\n\nruns_local\x18\x13 \x01(\x08\"s\n\rRequestHeader\x12\x12\n\ndatacenter\x18\x01 \x01(\t\x12\x12\n\nrequest_id\x18\x02 \x01(\x0c\x12\x11\n\tsecondary\x18\x06 \x01(\t\x12\x12\n\ntimeout_ms\x18\x03 \x01(\r\x12\x13\n\x0btraceparent\x18\x04 \x01(\t\"o\n\x0bReadOptions\x12+\n\x0b\x63onsistency\x18\x01 \x01(\x0e\x32\x16.rostra.v1.Consistency\x12\x12\n\nwait_index\x18\x02 \x01(\x04\x12\x0f\n\x07wait_ms\x18\x03 \x01(\r\x12\x0e\n\x06\x66ilter\x18\x04 \x01(\t\"\x87\x01\n\x08ReadMeta\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x14\n\x0cknown_leader\x18\x02 \x01(\x08\x12\x17\n\x0flast_contact_ms\x18\x03 \x01(\x04\x12+\n\x0b\x63onsistency\x18\x04 \x01(\x0e\x32\x16.rostra.v1.Consistency\x12\x10\n\x08may_hide\x18\x05 \x01(\x08\"\xa0\x01\n\x0b\x45rrorDetail\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\r\n\x05\x66ield\x18\x03 \x01(\t\x12\x0e\n\x06leader\x18\x04 \x01(\t\x12\x16\n\x0eretry_after_ms\x18\x05 \x01(\r\x12\r\n\x05tried\x18\x06 \x03(\t\x12\x1a\n\rrequest_field\x18\x07 \x01(\tH\x00\x88\x01\x01\x42\x10\n\x0e_request_field\"f\n\x10\x43onnectedReplica\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\t\x12\x12\n\nis_gateway\x18\x03 \x01(\x08\x12\x0f\n\x07\x61\x64\x64ress\x18\x04 \x01(\t\x12\x0e\n\x06\x61ge_ms\x18\x05 \x01(\r\"R\n\x0fHeartbeatHealth\x12\x10\n\x08\x64\x65lay_ms\x18\x01 \x01(\x04\x12\x14\n\x0clate_replica\x18\x02 \x01(\t\x12\x17\n\x0frecent_expiries\x18\x03 \x01(\r*j\n\nAccessMode\x12\x1b\n\x17\x41\x43\x43\x45SS_MODE_UNSPECIFIED\x10\x00\x12\x13\n\x0f\x41\x43\x43\x45SS_MODE_OFF\x10\x01\x12\x16\n\x12\x41\x43\x43\x45SS_MODE_REPORT\x10\x02\x12\x12\n\x0e\x41\x43\x43\x45SS_MODE_ON\x10\x03*v\n\x0b\x43onsistency\x12\x1b\n\x17\x43ONSISTENCY_UNSPECIFIED\x10\x00\x12\x17\n\x13\x43ONSISTENCY_DEFAULT\x10\x01\x12\x1a\n\x16\x43ONSISTENCY_CONSISTENT\x10\x02\x12\x15\n\x11\x43ONSISTENCY_STALE\x10\x03*\xbb\x01\n\nAuthorKind\x12\x1b\n\x17\x41UTHOR_KIND_UNSPECIFIED\x10\x00\x12\x17\n\x13\x41UTHOR_KIND_UNKNOWN\x10\x01\x12\x19\n\x15\x41UTHOR_KIND_ANONYMOUS\x10\x02\x12\x15\n\x11\x41UTHOR_KIND_TOKEN\x10\x03\x12\x15\n\x11\x41UTHOR_KIND_AGENT\x10\x04\x12\x16\n\x12\x41UTHOR_KIND_LEADER\x10\x05\x12\x16\n\x12\x41UTHOR_KIND_EXPIRY\x10\x06*\x8f\x01\n\x0fGatewayPresence\x12 \n\x1cGATEWAY_PRESENCE_UNSPECIFIED\x10\x00\x12\x1c\n\x18GATEWAY_PRESENCE_UNKNOWN\x10\x01\x12\x1e\n\x1aGATEWAY_PRESENCE_CONNECTED\x10\x02\x12\x1c\n\x18GATEWAY_PRESENCE_MISSING\x10\x03\x42.\n\trostra.v1B\x0b\x43ommonProtoP\x01Z\x12rostra/v1;rostrav1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,28 +32,28 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'rostra.v1.common_pb2', _glo
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\trostra.v1B\013CommonProtoP\001Z\022rostra/v1;rostrav1'
-  _globals['_ACCESSMODE']._serialized_start=1048
-  _globals['_ACCESSMODE']._serialized_end=1154
-  _globals['_CONSISTENCY']._serialized_start=1156
-  _globals['_CONSISTENCY']._serialized_end=1274
-  _globals['_AUTHORKIND']._serialized_start=1277
-  _globals['_AUTHORKIND']._serialized_end=1464
-  _globals['_GATEWAYPRESENCE']._serialized_start=1467
-  _globals['_GATEWAYPRESENCE']._serialized_end=1610
+  _globals['_ACCESSMODE']._serialized_start=1068
+  _globals['_ACCESSMODE']._serialized_end=1174
+  _globals['_CONSISTENCY']._serialized_start=1176
+  _globals['_CONSISTENCY']._serialized_end=1294
+  _globals['_AUTHORKIND']._serialized_start=1297
+  _globals['_AUTHORKIND']._serialized_end=1484
+  _globals['_GATEWAYPRESENCE']._serialized_start=1487
+  _globals['_GATEWAYPRESENCE']._serialized_end=1630
   _globals['_NODEIDENTITY']._serialized_start=37
   _globals['_NODEIDENTITY']._serialized_end=97
   _globals['_HELLO']._serialized_start=100
-  _globals['_HELLO']._serialized_end=327
-  _globals['_REQUESTHEADER']._serialized_start=329
-  _globals['_REQUESTHEADER']._serialized_end=444
-  _globals['_READOPTIONS']._serialized_start=446
-  _globals['_READOPTIONS']._serialized_end=557
-  _globals['_READMETA']._serialized_start=560
-  _globals['_READMETA']._serialized_end=695
-  _globals['_ERRORDETAIL']._serialized_start=698
-  _globals['_ERRORDETAIL']._serialized_end=858
-  _globals['_CONNECTEDREPLICA']._serialized_start=860
-  _globals['_CONNECTEDREPLICA']._serialized_end=962
-  _globals['_HEARTBEATHEALTH']._serialized_start=964
-  _globals['_HEARTBEATHEALTH']._serialized_end=1046
+  _globals['_HELLO']._serialized_end=347
+  _globals['_REQUESTHEADER']._serialized_start=349
+  _globals['_REQUESTHEADER']._serialized_end=464
+  _globals['_READOPTIONS']._serialized_start=466
+  _globals['_READOPTIONS']._serialized_end=577
+  _globals['_READMETA']._serialized_start=580
+  _globals['_READMETA']._serialized_end=715
+  _globals['_ERRORDETAIL']._serialized_start=718
+  _globals['_ERRORDETAIL']._serialized_end=878
+  _globals['_CONNECTEDREPLICA']._serialized_start=880
+  _globals['_CONNECTEDREPLICA']._serialized_end=982
+  _globals['_HEARTBEATHEALTH']._serialized_start=984
+  _globals['_HEARTBEATHEALTH']._serialized_end=1066
 # @@protoc_insertion_point(module_scope)

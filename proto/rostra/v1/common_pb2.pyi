@@ -196,6 +196,7 @@ class Hello(_message.Message):
     ACCESS_FIELD_NUMBER: _builtins.int
     ACCESS_REFUSAL_FIELD_NUMBER: _builtins.int
     PROCESS_ID_FIELD_NUMBER: _builtins.int
+    RUNS_LOCAL_FIELD_NUMBER: _builtins.int
     protocol_min: _builtins.int
     """Lowest protocol version that the sender supports; 1 today."""
     protocol_max: _builtins.int
@@ -214,6 +215,8 @@ class Hello(_message.Message):
     """Set by a catalog that rejects all requests: the reason, including the name of the process that has ACLs disabled. Otherwise empty."""
     process_id: _builtins.str
     """ID of the sender's process, as ProcessService lists it. Set only by a consensus process that publishes a hint in shared memory."""
+    runs_local: _builtins.bool
+    """Whether the sender's process runs the local role, whatever `role` says. Set only on streams to a catalog."""
     @_builtins.property
     def node(self) -> Global___NodeIdentity:
         """The sender's node."""
@@ -230,10 +233,11 @@ class Hello(_message.Message):
         access: Global___AccessMode.ValueType = ...,
         access_refusal: _builtins.str = ...,
         process_id: _builtins.str = ...,
+        runs_local: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["node", b"node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["access", b"access", "access_refusal", b"access_refusal", "cluster_id", b"cluster_id", "datacenter", b"datacenter", "node", b"node", "process_id", b"process_id", "protocol_max", b"protocol_max", "protocol_min", b"protocol_min", "role", b"role"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access", b"access", "access_refusal", b"access_refusal", "cluster_id", b"cluster_id", "datacenter", b"datacenter", "node", b"node", "process_id", b"process_id", "protocol_max", b"protocol_max", "protocol_min", b"protocol_min", "role", b"role", "runs_local", b"runs_local"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -315,6 +315,7 @@ class NodeProcess(_message.Message):
     PINNED_CLUSTER_FIELD_NUMBER: _builtins.int
     LOG_NODE_ID_FIELD_NUMBER: _builtins.int
     LACKS_VOTE_FIELD_NUMBER: _builtins.int
+    HAS_UNSENT_FAILURE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Its first role, with a number if several processes have it: "dns", "dns-2"."""
     state: _builtins.str
@@ -351,6 +352,8 @@ class NodeProcess(_message.Message):
     """
     lacks_vote: _builtins.bool
     """Whether it runs the consensus of a server that is not a voter."""
+    has_unsent_failure: _builtins.bool
+    """Whether its local role has a failed check or a deregistration that the catalog lacks, so that a dead instance may still be in DNS."""
     @_builtins.property
     def roles(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """"gossip", "consensus", "catalog", "local", "dns", "gateway" or "observer"."""
@@ -386,10 +389,11 @@ class NodeProcess(_message.Message):
         pinned_cluster: _builtins.str = ...,
         log_node_id: _builtins.str = ...,
         lacks_vote: _builtins.bool = ...,
+        has_unsent_failure: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["disk", b"disk"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "advertise_address", b"advertise_address", "advertise_wan_address", b"advertise_wan_address", "disk", b"disk", "has_started", b"has_started", "host", b"host", "id", b"id", "keeps_secrets", b"keeps_secrets", "lacks_vote", b"lacks_vote", "log_node_id", b"log_node_id", "name", b"name", "pid", b"pid", "pinned_cluster", b"pinned_cluster", "reason", b"reason", "roles", b"roles", "secrets_epoch", b"secrets_epoch", "shared_metrics_address", b"shared_metrics_address", "state", b"state", "troubles", b"troubles", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "advertise_address", b"advertise_address", "advertise_wan_address", b"advertise_wan_address", "disk", b"disk", "has_started", b"has_started", "has_unsent_failure", b"has_unsent_failure", "host", b"host", "id", b"id", "keeps_secrets", b"keeps_secrets", "lacks_vote", b"lacks_vote", "log_node_id", b"log_node_id", "name", b"name", "pid", b"pid", "pinned_cluster", b"pinned_cluster", "reason", b"reason", "roles", b"roles", "secrets_epoch", b"secrets_epoch", "shared_metrics_address", b"shared_metrics_address", "state", b"state", "troubles", b"troubles", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
