@@ -59,7 +59,7 @@ def test_at_one_agent_the_second_host_replaces_the_first(scene):
 
 @pytest.mark.parametrize("layout", ["replica"], indirect=True, scope="module")
 def test_at_a_replica_the_second_host_is_refused(scene):
-    """Spring 5 ignores the refusal. So its shutdown deregisters the first host's instance, as at an agent."""
+    """Spring 5 ignores the refusal. Its shutdown must not deregister the first host's instance."""
     running_on = hosts(scene)
     with running_on(FIRST):
         scene.wait_for("passing")
@@ -67,7 +67,7 @@ def test_at_a_replica_the_second_host_is_refused(scene):
             with running_on(SECOND) as second:
                 second.wait_for_refused_heartbeats()
                 assert addresses(scene) == [FIRST]
-            scene.wait_for()
+            assert addresses(scene) == [FIRST]
         else:
             with pytest.raises(StartError, match="statusCode=409"), running_on(SECOND):
                 pass
