@@ -207,11 +207,11 @@ def test_take_turns(agent: Deployment, start: Watch) -> None:
 
 def test_elect_leader(agent: Deployment, start: Watch) -> None:
     first = start("elect_leader.py", "leader", "one", agent.grpc_address)
-    first.wait_for_line("one leads with the token 1")
+    token = int(first.wait_for_line("one leads with the token").split()[-1])
     second = start("elect_leader.py", "leader", "two", agent.grpc_address)
     second.wait_for_line("two follows one")
     interrupt(first)
-    second.wait_for_line("two leads with the token 2")
+    assert int(second.wait_for_line("two leads with the token").split()[-1]) > token
     assert agent.api.get("/v1/kv/leader?raw").text == "two"
     interrupt(second)
     eventually(lambda: agent.api.get("/v1/session/list").json() == [], 5.0, "the sessions have ended with their streams")
