@@ -30,7 +30,7 @@ from tests.process.sequences.plan import NODE, Action, Local, State
 from tests.support.builders import own_process
 
 MACHINE = Machine("host", (InterfaceAddress("eth0", "10.0.0.7", 24),), "eth0")
-ACL = '-hcl=acl{enabled=true,tokens{default="configured"}}'
+ACL = '-hcl=acl{enabled=true,default_policy="allow",tokens{default="configured"}}'
 CLUSTER = "ours"
 STEP_S, WAIT_S = 40, 70
 START_S = 1

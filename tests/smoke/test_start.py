@@ -177,7 +177,7 @@ def test_without_a_name_the_node_is_called_as_the_host(program: Program, tmp_pat
     assert shown["node_name"] == host_name
 
 
-@pytest.mark.parametrize("name", ["web.1", "web_1", "w" * 64])
+@pytest.mark.parametrize("name", ["web_1.example", "web_1", "w" * 64])
 def test_a_name_that_is_no_dns_label_gets_a_warning_that_says_what_will_fail(name: str, program: Program, tmp_path: Path) -> None:
     done = program.run(tmp_path, "validate", "-quiet", "--", "-dev", f"-node={name}")
     assert done.returncode == 0

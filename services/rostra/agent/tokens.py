@@ -44,6 +44,7 @@ class AgentTokens:
         self._apply(found)
         if self._set_by_api != found:
             self._try_to_store()
+        self._warn_of_overrides()
         if self._file is not None and self._file.has_ignored_tokens:
             advice = "to use them, set acl.enable_token_persistence = true"
             log.warning("ignoring the tokens that Consul or an older release has stored", extra={"file": self._file.path, "advice": advice})
@@ -92,6 +93,7 @@ class AgentTokens:
         def apply() -> None:
             self._configured = configured
             self._apply_and_store_later(found)
+            self._warn_of_overrides()
 
         return apply
 
@@ -143,6 +145,12 @@ class AgentTokens:
     def overriding(self) -> Mapping[str, str]:
         """The secrets that are used instead of the configured ones, by slot."""
         return {slot: each.secret for slot, each in self._set_by_api.items() if each.overrides(getattr(self._configured, slot))}
+
+    def _warn_of_overrides(self) -> None:
+        for slot, secret in self.overriding.items():
+            if getattr(self._configured, slot) not in ("", secret):
+                advice = f"to use the configured one, pass it to rostra acl set-agent-token {slot}"
+                log.warning("the configured token is overridden by a later change through the API", extra={"token": slot, "advice": advice})
 
     def _next_version(self, slot: str) -> int:
         return max(time.time_ns(), self._set_by_api[slot].version + 1 if slot in self._set_by_api else 0)

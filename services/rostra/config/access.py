@@ -11,6 +11,7 @@ from rostra.common.files.earlier_data import has_earlier_data
 from rostra.config.keys import SETTINGS
 from rostra.config.merged import Merged
 from rostra.config.raw_values import Diagnostics
+from rostra.config.roles import SERVER_ROLES
 from rostra.config.rows.security import OLD_NAMES
 from rostra.config.values import shown
 
@@ -40,12 +41,12 @@ def resolve_access(merged: Merged, diagnostics: Diagnostics) -> None:
 
 
 def resolve_default_policy(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) -> bool:
-    """Returns whether ACLs are on and no source has chosen the default policy. That is a problem for a catalog whose data may come from a
+    """Returns whether ACLs are on and no source has chosen the default policy. That is a problem for a server whose data may come from a
     cluster that allowed by default. Must run after ``resolve_access``."""
     values = merged.values
     if not values["acl.enabled"] or merged.origins["acl.default_policy"] != "default" or diagnostics.is_partial or diagnostics.bad_paths:
         return False
-    if "catalog" in values["roles"] and not is_dev and (reason := _sign_of_earlier_cluster(merged)):
+    if not SERVER_ROLES.isdisjoint(values["roles"]) and not is_dev and (reason := _sign_of_earlier_cluster(merged)):
         diagnostics.problem("acl.default_policy", f"it is not set, and {reason}: {CHOOSE_POLICY}")
     else:
         diagnostics.note(f"acl.default_policy is deny. The servers of an existing cluster start only after you {CHOOSE_POLICY}.")
@@ -56,10 +57,8 @@ def _sign_of_earlier_cluster(merged: Merged) -> str:
     values = merged.values
     if values["raft_first_index"] > 1 or values["etcd.first_index"] > 1:
         return "this server continues an earlier cluster"
-    if not values["data_dir"]:
-        is_on_etcd = values["consensus_engine"] == "etcd"  # otherwise, the missing directory is the problem
-        return "without a data directory, this server cannot tell whether its cluster is new" if is_on_etcd else ""
-    return f"Consul or an earlier rostra has used {values['data_dir']}" if has_earlier_data(Path(values["data_dir"])) else ""
+    directory = values["data_dir"]
+    return f"Consul or an earlier rostra has used {directory}" if directory and has_earlier_data(Path(directory)) else ""
 
 
 def _apply_old_names(merged: Merged, diagnostics: Diagnostics) -> None:

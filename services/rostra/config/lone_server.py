@@ -53,7 +53,7 @@ def guard_tokens(merged: Merged, diagnostics: Diagnostics, *, voters_expected: i
     has_secret = bool(values["tls.internal_rpc.cert_file"]) or _has_gossip_key(merged)
     if has_secret or ip_address(values["serf_lan"]).is_loopback:
         return False
-    if _is_lone(merged, voters_expected) and not _knows_other_servers(merged):
+    if (_is_lone(merged, voters_expected) or _has_bootstrapped(merged, voters_expected)) and not _knows_other_servers(merged):
         diagnostics.warn("encrypt", f"this server accepts no second server, which would receive all tokens. To allow one, {_ADD_KEY}")
         return True
     diagnostics.problem("encrypt", f"without a gossip key or TLS, anybody can join as a server and read all tokens: {_ADD_KEY}")
@@ -61,9 +61,13 @@ def guard_tokens(merged: Merged, diagnostics: Diagnostics, *, voters_expected: i
 
 
 def _is_lone(merged: Merged, voters_expected: int) -> bool:
-    if merged.values["consensus_engine"] == "etcd":  # there, every server can lead alone
-        return not any(merged.values[path] for path in _JOIN_PATHS)
-    return voters_expected == 1
+    joins = any(merged.values[path] for path in _JOIN_PATHS)
+    return not joins if merged.values["consensus_engine"] == "etcd" else voters_expected == 1  # on etcd, every server can lead alone
+
+
+def _has_bootstrapped(merged: Merged, voters_expected: int) -> bool:
+    """Whether the server has a cluster, and no flag that finds other servers. ``-bootstrap`` is needed only for the first start."""
+    return not (voters_expected or any(merged.values[path] for path in _JOIN_PATHS)) and bool(_peers(merged, "lan").cluster)
 
 
 def _serves_network(merged: Merged) -> bool:
@@ -96,9 +100,7 @@ def _peers(merged: Merged, pool: str) -> KnownPeers:
 
 
 def _knows_other_machines(merged: Merged) -> bool:
-    pools = (_peers(merged, "lan"), _peers(merged, "wan"))
-    addresses = (address for peers in pools for address in (*peers.addresses, *peers.members.values()))
-    return any(not address.startswith(("127.", "[::1]")) for address in addresses)
+    return any(_peers(merged, pool).knows_other_machines for pool in ("lan", "wan"))
 
 
 def _knows_other_servers(merged: Merged) -> bool:

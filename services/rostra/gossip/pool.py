@@ -143,6 +143,7 @@ class Pool:
         self._sockets: tuple[socket.socket, socket.socket] | None = None
         self._keyring: Keyring | None = None
         self._known = KnownPeers()
+        self._has_met_other_machines = False
         self._missing_peers: dict[str, str] = {}
         """The host:port, by name, of the members from the last run that have not been seen in this run."""
         self._running: tuple[Core, Driver] | None = None
@@ -553,7 +554,7 @@ class Pool:
         own = self.config.name
         others = [m for m in self.members() if m.status in (MemberStatus.ALIVE, MemberStatus.FAILED) and m.name != own and m.port]
         alive = [host_port(m.address, m.port) for m in others if m.status is MemberStatus.ALIVE]
-        return KnownPeers(
+        peers = KnownPeers(
             addresses=tuple(alive) if self.is_settled else tuple(dict.fromkeys((*alive, *self._known.addresses))),
             member_time=members.clock.time,
             event_time=self._core.serf.events.clock.time,
@@ -563,7 +564,10 @@ class Pool:
             cluster=self.joined_cluster,
             stays_out=self.stays_out,
             keeps_cluster=self._keeps_cluster,
+            has_met_other_machines=self._has_met_other_machines or self._known.knows_other_machines,
         )
+        self._has_met_other_machines = peers.knows_other_machines
+        return peers
 
     async def _report_refusals(self) -> None:
         """Logs rejected input, with at most one line a minute."""

@@ -18,7 +18,7 @@ from .guarded import FIND, ask
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
 SECRET: Final = "s3cret"
-URL: Final = f"http://user:{SECRET}@127.0.0.1:1/health?key={SECRET}"
+URL: Final = f"http://user:{SECRET}@127.0.0.1:1/health?key={SECRET}&{SECRET}"
 DEFINITION: Final = {"HTTP": URL, "Header": {"Authorization": [SECRET], "Host": ["db.example"]}, "Body": SECRET, "Interval": "1h"}
 RUNNER: Final = 'service "rostra-external-checks" { policy = "write" }'
 RULES: Final = {

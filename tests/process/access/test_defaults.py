@@ -10,7 +10,9 @@ from rostra.v1.keys_pb2 import PutKeyRequest
 from tests.support.waiting import eventually
 
 from ..deploy.previous import LAST, commit_of, prepared_version
+from ..etcd.cluster import on_etcd
 from ..external.targets import isolated
+from ..harness import etcd
 from ..harness.defaults import SOON_S
 from ..harness.http import Api
 from ..harness.machines import DEFAULT_PORTS, Site
@@ -85,6 +87,22 @@ def test_a_new_server_stops_instead_of_changing_the_policy_of_released_ones(tmp_
         assert anonymous_read(new.start(*new.flags, ALLOW)) == 200
 
 
+@pytest.mark.interop
+@pytest.mark.parametrize("is_upgrade", [False, True])
+def test_on_etcd_the_log_tells_whether_a_choice_is_needed(tmp_path, is_upgrade):
+    with etcd.started(etcd.Etcd(tmp_path)) as cluster, on_etcd(tmp_path, cluster, [ENABLED], count=1) as site:
+        (server,) = site.machines
+        server.start(program=prepared_version(commit_of(LAST)) if is_upgrade else site.program)
+        assert anonymous_read(server) == (200 if is_upgrade else 403)
+        server.stop().destroy()
+        server.start(program=site.program)
+        if is_upgrade:
+            assert server.process.wait(SOON_S) == 1
+            assert 'default_policy = \\"allow\\"' in server.process.output
+        else:
+            assert anonymous_read(server) == 403
+
+
 def test_a_clients_certificate_does_not_make_a_server(tmp_path):
     pki = Pki(tmp_path / "pki")
     with Site(tmp_path) as site:
@@ -144,6 +162,25 @@ def test_a_lone_server_is_as_closed_as_its_api(tmp_path, roles):
             assert call(f"{address}:8300", PUT_KEY, PutKeyRequest(key=b"b")) == ("OK" if is_open else "UNAVAILABLE")
             assert ("add -bind=ADDRESS" in server.output) != is_open
             server.stop()
+
+
+@isolated
+def test_a_server_whose_clients_have_all_left_stays_reachable(tmp_path):
+    add_addresses(1)
+    address = f"{NETWORK}.1"
+    with Site(tmp_path, ports=DEFAULT_PORTS) as site:
+        server = site.machine("lone", host="127.0.0.1")
+        command = ["agent", "-server", "-bootstrap", "-node=lone", f"-data-dir={server.data}"]
+        server.processes = [Running(site.program, tmp_path, [*command, "-bind=0.0.0.0"])]
+        client = site.machine("client", f"-retry-join={address}:8301", "-serf-lan-port=9301", host=address).start()
+        server.sees(client="alive")
+        eventually(lambda: "9301" in (server.data / "gossip/lan.peers").read_text(), SOON_S)
+        client.stop()
+        server.sees(client="left")
+        for _ in range(2):
+            server.stop().processes = [Running(site.program, tmp_path, command)]
+            put(server, "/v1/kv/a", 1)
+            assert listens(address, 8301)
 
 
 def test_the_grpc_port_of_a_file_for_envoy_takes_no_write_that_http_refuses(tmp_path):

@@ -128,3 +128,16 @@ def test_an_older_raft_log_serves_only_after_a_recovery(node):
     (node.directory / FORMER / "consensus/peers.json").write_text(json.dumps([peer]))
     node.running[FORMER].wait_for_line(LISTENS, SOON_S)
     eventually(lambda: node.api.get("/v1/kv/acknowledged").status_code == 404, 3 * SOON_S)
+
+
+def test_an_operator_can_bring_dropped_registrations_back(node):
+    replace_local(node)
+    stop(node, "local")
+    node.start_one(FORMER).wait_for_line("dropping the stored registrations", SOON_S)
+    stop(node, FORMER)
+    for file in list((node.directory / FORMER / "local/replaced").iterdir()):
+        target = file.parent.parent / file.name
+        shutil.rmtree(target, ignore_errors=True)
+        file.replace(target)
+    node.start_one(FORMER)
+    eventually(lambda: "old" in in_catalog(node), SOON_S)

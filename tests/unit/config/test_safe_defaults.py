@@ -36,7 +36,7 @@ def test_enabled_acls_deny(loaded, data, setting):
     assert loaded(*LONE, data, setting).settings.acl.default_policy == "deny"
 
 
-@pytest.mark.parametrize("role", [None, "catalog"])
+@pytest.mark.parametrize("role", [None, "consensus", "catalog"])
 @pytest.mark.parametrize("earlier", ["consensus", "catalog.lock", "serf"])
 def test_earlier_data_needs_a_choice(loaded, problems, tmp_path, data, earlier, role):
     (tmp_path / earlier).mkdir()
@@ -47,7 +47,7 @@ def test_earlier_data_needs_a_choice(loaded, problems, tmp_path, data, earlier, 
         assert loaded(*LONE, data, ACL, f'-hcl=acl_default_policy = "{policy}"', role=role).settings.acl.default_policy == policy
 
 
-def test_only_the_catalog_of_a_plain_cluster_with_acls_needs_a_choice(loaded, tmp_path, data):
+def test_only_a_server_of_a_plain_cluster_with_acls_needs_a_choice(loaded, tmp_path, data):
     (tmp_path / "consensus").mkdir()
     assert not loaded(*LONE, data).settings.acl.enabled
     assert loaded(*LONE, data, ACL, role="gateway").settings.acl.enabled
@@ -57,7 +57,6 @@ def test_only_the_catalog_of_a_plain_cluster_with_acls_needs_a_choice(loaded, tm
 
 def test_a_cluster_that_may_continue_another_needs_a_choice(problems, data):
     assert "continues an earlier cluster" in problems(*LONE, data, ACL, "-hcl=raft_first_index = 1000")[0]
-    assert "without a data directory" in problems("-server", "-bind=127.0.0.1", ETCD, ACL)[0]
 
 
 @pytest.mark.parametrize("order", [("consensus", "catalog"), ("catalog", "consensus")])
@@ -171,6 +170,13 @@ def test_a_lone_server_starts_with_its_clients_but_not_as_the_first_of_several(l
     assert loaded(*LONE, data, DENY).settings.server.stays_alone
     remember(tmp_path, "wan", second_dc1="10.0.0.3:8302")
     assert 'encrypt = "KEY"' in problems(*LONE, data, DENY)[0]
+
+
+def test_a_lone_server_needs_its_bootstrap_flag_only_once(loaded, problems, tmp_path, data):
+    assert problems("-server", data, DENY)
+    PoolStorage(tmp_path / "gossip", "lan").save_peers(KnownPeers(cluster="3caaa9fa"))
+    assert loaded("-server", data, DENY).settings.server.stays_alone
+    assert problems("-server", "-retry-join=10.0.0.2", data, DENY)
 
 
 # --- what validate and move check name ---

@@ -1,6 +1,7 @@
 """Builds the consensus role for a log stored in etcd. Also reads the etcd credentials, and renames a former Raft log, so that it is not
 used again."""
 
+import asyncio
 import logging
 import random
 import ssl
@@ -17,6 +18,7 @@ from rostra.agent.compose.first_index import first_index_of
 from rostra.agent.context import ProcessContext
 from rostra.agent.tls.credentials import restrict_grpc
 from rostra.agent.tls.material import etcd_lifetimes, utc_now
+from rostra.common.access.modes import CHOOSE_POLICY
 from rostra.common.files.durable import sync_directory
 from rostra.common.model.addresses import host_port
 from rostra.common.model.commands import check_proposal
@@ -61,6 +63,7 @@ def build_on_etcd(process: ProcessContext, gossip: GossipClient) -> tuple[EtcdRo
         has_join_addresses=bool(settings.join.start_join or settings.join.retry_join),
     )
     role = ServerOnEtcd(identity, role_settings, members, gossip, process.wiring.connector, process.rng)
+    role.has_default_policy = settings.acl.has_default_policy
     files.on_reconnect = role.consensus.restart_watch
     if process.path is not None:
         role.former_log = FormerLog(process.path, members, role_settings.prefix, may_create_log=etcd.first_index > 0)
@@ -112,10 +115,24 @@ class ServerOnEtcd(EtcdRole):
     """The consensus role on etcd, which first sets aside the node's former Raft log, if there is one."""
 
     former_log: FormerLog | None = None
+    has_default_policy = False
+    """Whether ACLs are on, and the operator has not chosen their default policy."""
 
     async def start(self) -> None:
         if self.former_log is not None:
             await self.former_log.set_aside()
+
+    async def run(self) -> None:
+        async with asyncio.TaskGroup() as tasks:
+            if self.has_default_policy:
+                tasks.create_task(self._require_current_log(), name="etcd: default policy")
+            await super().run()
+
+    async def _require_current_log(self) -> None:
+        """Raises ``ConfigError`` if the users of the log may depend on the former default policy. The data directory may be empty."""
+        await self.consensus.admitted.wait()
+        if (cluster := self.consensus.view.cluster) is not None and not cluster.denies_by_default:
+            raise ConfigError([f"acl.default_policy is not set, and an earlier rostra may have created the log in etcd: {CHOOSE_POLICY}"])
 
 
 class FormerLog:

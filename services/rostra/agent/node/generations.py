@@ -16,11 +16,12 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from rostra.common.files.durable import changing_directory, replace_file
+from rostra.common.files.durable import changing_directory, make_directory, replace_file
 from rostra.v1.processes_pb2 import StoreGeneration
 
 log = logging.getLogger("rostra.agent")
 
+SET_ASIDE: Final = "replaced"
 KEY_PREFIX: Final = "generation:"
 """Gossip stores each generation as a key with this prefix, which older releases drop."""
 
@@ -78,8 +79,12 @@ class Store:
             self.adopt(latest)
         elif self.generation.is_before(latest):
             if self._role == "local" and self.generation.id and self._file is not None:
-                log.warning("another process has had this role since the last run: dropping the stored registrations")
-                _empty_directory(self._file.with_name("local"))
+                kept = _set_aside(self._file.with_name("local"))
+                advice = "to use them again, stop this process, and move the kept files one directory up"
+                log.warning(
+                    "another process has had this role since the last run: dropping the stored registrations",
+                    extra={"kept": kept, "advice": advice},
+                )
             self._note(_Record(Generation(latest.number), is_replaced=self._has_data))
 
     def adopt(self, latest: Generation) -> None:
@@ -159,13 +164,15 @@ def generations_of(stores: Mapping[str, Store]) -> dict[str, StoreGeneration]:
     return generations_to_proto({role: store.generation for role, store in stores.items()})
 
 
-def _empty_directory(path: Path) -> None:
-    """The directory itself stays, because it may be a mount point."""
-    if not path.exists():
-        return
-    with changing_directory(path):
-        for each in path.iterdir():
-            if each.is_dir():
-                shutil.rmtree(each)
-            else:
-                each.unlink()
+def _set_aside(directory: Path) -> Path:
+    """Moves all files into a subdirectory, which it returns. The other process may only have lacked a volume that was mounted late. The
+    directory itself stays, because it may be a mount point."""
+    kept = directory / SET_ASIDE
+    if files := [each for each in directory.glob("*") if each != kept]:
+        with changing_directory(directory):
+            shutil.rmtree(kept, ignore_errors=True)
+            make_directory(kept)
+            with changing_directory(kept):
+                for each in files:
+                    each.rename(kept / each.name)
+    return kept

@@ -4,6 +4,7 @@ Only the checks that were written directly to the catalog have such parts, becau
 that has nothing to mask is returned as the same object.
 """
 
+import re
 from typing import Final
 
 from msgspec.structs import replace
@@ -16,6 +17,7 @@ from rostra.hidden import HIDDEN, shown_url, without_credentials
 
 PUBLIC_HEADERS: Final = ("Host", "Accept", "Content-Type", "User-Agent", "X-Use-Status-Code-From-Response")
 """Steeltoe adds the last one to every HTTP check."""
+_QUERY: Final = re.compile(r'(?<=\?)[^\s"]+?(?=:?(?:[\s"]|\Z))')
 _STORING: Final = (CatalogVerb.SET, CatalogVerb.CAS)
 
 
@@ -27,12 +29,17 @@ def masked_check(check: Check) -> Check:
         return check
     shown = replace(
         definition,
-        http=shown_url(definition.http) if "@" in definition.http or "?" in definition.http else definition.http,
+        http=_without_bare_keys(shown_url(definition.http)) if "@" in definition.http or "?" in definition.http else definition.http,
         header={name: values if name.title() in PUBLIC_HEADERS else (HIDDEN,) for name, values in definition.header.items()},
         body=definition.body and HIDDEN,
         args=definition.args and (HIDDEN,),
     )
-    return check if shown == definition else replace(check, definition=shown, output=without_credentials(check.output))
+    return check if shown == definition else replace(check, definition=shown, output=_without_bare_keys(without_credentials(check.output)))
+
+
+def _without_bare_keys(text: str) -> str:
+    """Masks each query item that has no value, because it may be a secret itself."""
+    return _QUERY.sub(lambda query: "&".join(item if "=" in item else HIDDEN for item in query[0].split("&")), text)
 
 
 def masked[R](record: R) -> R:

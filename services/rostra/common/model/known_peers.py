@@ -24,6 +24,13 @@ class KnownPeers(msgspec.Struct, frozen=True):
     stays_out: bool = False
     keeps_cluster: bool = False
     """The server has left the pool, but is still a member of Raft, so ``pinned_cluster`` still applies."""
+    has_met_other_machines: bool = False
+    """An earlier run knew a member on another machine. That member may have left only for a while."""
+
+    @property
+    def knows_other_machines(self) -> bool:
+        addresses = (*self.addresses, *self.members.values())
+        return self.has_met_other_machines or any(not address.startswith(("127.", "[::1]")) for address in addresses)
 
     @property
     def pinned_cluster(self) -> str:

@@ -87,7 +87,8 @@ class EtcdConsensus:
         """Polls the other servers, and tracks which of them this one can reach."""
         self._cluster_guard = ClusterGuard(own, pool, self.contacts)
         self._lease_holder = LeaseHolder(own, self._follower, self._writer, access, self._cluster_guard, self._is_fit_to_lead, rng)
-        self._admitted = asyncio.Event()
+        self.admitted = asyncio.Event()
+        """Set once this server has read the log and may use it."""
         self._started_at = math.inf
         self._end_known_at = -math.inf
         """When a periodic check last found that this server knew the end of the log."""
@@ -121,7 +122,7 @@ class EtcdConsensus:
                 self.state_machines.detach_all()  # they attach again, which rechecks their cluster and log position
             self._seen_history = history
             if state.is_admitted:
-                self._admitted.set()
+                self.admitted.set()
         self._clocks.follow()
         self.state_machines.wake()
         self._lease_holder.on_state_changed()
@@ -275,7 +276,7 @@ class EtcdConsensus:
             return
         try:
             async with asyncio.timeout(timeout_s):
-                await self._admitted.wait()
+                await self.admitted.wait()
         except TimeoutError:
             raise NoLeader from None
 

@@ -129,7 +129,7 @@ class Follower:
             if found is PageResult.MORE:
                 self.on_change()
                 continue
-            cluster = Cluster(str(uuid.uuid4()), 1)
+            cluster = Cluster(str(uuid.uuid4()), 1, denies_by_default=True)
             if found is PageResult.NO_CLUSTER_ID:
                 cluster = Cluster(as_renamed(cluster.id), await self._last_level())
                 request = assign_cluster_id_request(state.keys, cluster)

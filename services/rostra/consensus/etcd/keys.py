@@ -51,10 +51,12 @@ class Batch(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Cluster(msgspec.Struct, frozen=True):
-    """The value of the ``cluster`` key. ``level`` is the highest command level that the log may hold (docs/design/versions.md)."""
+    """The value of the ``cluster`` key. ``level`` is the highest command level that the log may hold (docs/design/versions.md).
+    ``denies_by_default`` is false if a release whose default ACL policy was ``allow`` may have created the log."""
 
     id: str
     level: int
+    denies_by_default: bool = False
 
 
 class Server(msgspec.Struct, frozen=True):

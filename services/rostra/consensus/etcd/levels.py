@@ -24,7 +24,7 @@ async def raise_level(state: State, access: Access, level: int, supported_level:
                 raise TooOld(too_old_message(f"server {server.name}"))
             if server.level < level:
                 raise Unsupported(f"command level {level} is not supported: server {server.name} supports only level {server.level}")
-        cluster = Cluster(state.cluster.id, level)
+        cluster = Cluster(state.cluster.id, level, state.cluster.denies_by_default)
         key = state.keys.cluster
         request = transaction([is_unchanged(key, state.cluster_revision)], [put(key, encode_record(cluster))], [get(key)])
         response = await access.txn(request)

@@ -51,7 +51,7 @@ _QNAME_POINTER: Final = b"\xc0\x0c"
 _MAX_POINTER: Final = 0x3FFF
 _ADDITIONAL_END: Final = 8192
 """With EDNS, additional records end within this size. systemd-resolved 252 writes their owners in full, which can double the size, and
-drops a response if it then cannot point to one of them."""
+drops a response if it then cannot point to one of them. An ``a_record_limit`` above ``MAX_RRSET`` lifts this limit too."""
 _DATA_OFFSET: Final = 10
 """Bytes of type, class, TTL and data length in the body of a record."""
 _ADVERTISED_SIZE: Final = 1232
@@ -123,7 +123,7 @@ def fit(
     answers, end = writer.count, len(writer.buffer)
     is_whole = (not answer.authority or writer.add_all(answer.authority)) and is_whole
     authorities = writer.count - answers
-    if edns is not None and size > _ADDITIONAL_END:
+    if edns is not None and size > _ADDITIONAL_END and settings.a_record_limit <= MAX_RRSET:
         writer.size = _ADDITIONAL_END
     if answer.additional and (is_whole or chosen):
         for _, records in groupby(answer.additional, key=attrgetter("owner")):

@@ -40,7 +40,7 @@ _PHRASES: Final = {status.value: status.phrase for status in HTTPStatus}
 
 
 class Http2Unusable(ExchangeError):
-    """The server demands HTTP/1.1, or h2 cannot be loaded. The request was not processed, so it may be sent again with HTTP/1.1."""
+    """The server needs HTTP/1.1, or h2 cannot be loaded. The request was not processed, so it may be sent again with HTTP/1.1."""
 
 
 def is_negotiated(streams: Streams) -> bool:
@@ -170,7 +170,9 @@ class _Connection:
         try:
             head = await self._reader.readexactly(_FRAME_HEAD_SIZE)
             size, kind = int.from_bytes(head[:3]), head[3]
-            if size > self._h2.max_inbound_frame_size or (self._frames == 0 and kind != _SETTINGS):
+            if self._frames == 0 and kind != _SETTINGS:  # a proxy that ends TLS may select HTTP/2 for a backend that lacks it
+                raise Http2Unusable("the server does not support HTTP/2")
+            if size > self._h2.max_inbound_frame_size:
                 raise ExchangeError("the server does not support HTTP/2")
             self._frames += 1
             self._control_bytes += 0 if kind == _DATA else _FRAME_HEAD_SIZE + size

@@ -177,6 +177,7 @@ def test_with_edns_additional_records_end_within_8192_bytes(large: Catalog) -> N
     query = dns.message.make_query("web.service.consul", "SRV", use_edns=0, payload=65535)
     assert 7900 < len(noted.wire(query)) <= 8192 + 11
     assert len(lines(noted.ask("web.service.consul", "SRV", edns=None, transport=Transport.TCP).additional)) == 120
+    assert len(Asker(fleet(60, meta={"note": "x" * 200}), DnsSettings(a_record_limit=1000)).wire(query)) > 12_000
 
 
 def test_a_cut_is_not_flagged_where_truncation_is_disabled(sixty: Catalog) -> None:

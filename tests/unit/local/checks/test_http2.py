@@ -173,6 +173,14 @@ async def test_a_server_that_demands_http1_gets_it(check: Check, refusal: bytes)
     assert await check(sending(refusal), http1=OK) == (PASSING, "200 OK Output: ok")
 
 
+async def test_a_proxy_that_selects_http2_for_a_backend_without_it_gets_http1(check: Check) -> None:
+    async def backend(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write(b"HTTP/1.1 400 Bad Request\r\n\r\n")
+        await reader.read()
+
+    assert await check(backend, http1=OK) == (PASSING, "200 OK Output: ok")
+
+
 async def test_http1_is_used_if_the_library_cannot_be_loaded(check: Check, monkeypatch: pytest.MonkeyPatch) -> None:
     """An upgrade can remove it while the agent runs."""
     monkeypatch.setattr(first_use, "_loaded", set())
