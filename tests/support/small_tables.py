@@ -10,12 +10,14 @@ from importlib import import_module
 SIZE = 8
 TABLES = {
     "catalog.acl.logins.verifiers": ("MAX_VERIFIERS",),
+    "catalog.agentless.senders": ("MAX_INSTANCES",),
     "catalog.cluster.autopilot": ("MAX_LOGGED",),
     "catalog.cluster.member_tracker": ("MAX_REAPED",),
     "catalog.cluster.presence": ("MAX_REPLICAS",),
     "catalog.console.row_cache": ("MAX_VISIBLE_SETS",),
     "catalog.core.results": ("MAX_RESULTS",),
     "catalog.discovery.repeated_lists": ("MAX_REMEMBERED",),
+    "catalog.driver.leadership": ("MAX_TERM_CHANGES",),
     "catalog.topics.kept_responses": ("MAX_PER_SERVER",),
     "catalog.topics.publisher": ("MAX_RING_DELTAS",),
     "catalog.authorization.access_control": ("MAX_CALLERS",),

@@ -7,6 +7,8 @@ import logging
 import random
 import time
 from collections.abc import Awaitable, Callable, Set
+from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from prometheus_client import Gauge
@@ -23,7 +25,7 @@ from rostra.errors import NotFound
 from rostra.local.changes import Change, Changes
 from rostra.local.checks.dialing import Dialer
 from rostra.local.checks.outcome import Outcome
-from rostra.local.checks.stored_results import StoredResults
+from rostra.local.checks.stored_results import CONFIRM_S, StoredResults, is_old
 from rostra.local.core import Definitions, LocalState
 from rostra.local.credentials import CredentialRules, OwnTokens
 from rostra.local.early_runs import EarlyRunSchedule
@@ -91,7 +93,7 @@ class LocalDriver:
             tokens,
             check_update_interval_s=check_update_interval_s,
             population=population,
-            before_sync=before_sync,
+            before_sync=partial(self._prepare_sync, before_sync),
             before_repair=before_repair,
             tag_file=tag_file,
             has_left=has_left,
@@ -108,6 +110,9 @@ class LocalDriver:
             dialer=Dialer(tls_for_checks),
             schedule=self._schedule,
         )
+        self._unconfirmed: set[str] = set()
+        """The checks that still have a stored status from before a long outage."""
+        self._all_confirmed = asyncio.Event()
         self._deadline_changed = asyncio.Event()
         self._last_statuses: dict[str, HealthStatus] = {}
         self._warned_case_variants: set[str] = set()
@@ -172,8 +177,12 @@ class LocalDriver:
             tokens = {key: record.token for key, record in stored.items()}
             for error in state.restore(services, wanted, now, tokens):
                 log.warning("failed to restore a registration", extra={"reason": error})
-            for check_id, status, output, left_s in (*self._ttl_states.load(self._wall()), *self._results.load(self._wall())):
+            heartbeats, results = self._ttl_states.load(self._wall()), self._results.load(self._wall())
+            for check_id, status, output, left_s in (*heartbeats, *results):
                 state.restore_status(check_id, status, output, left_s, now)
+            for check_id, status, _, left_s in results:
+                if status is not HealthStatus.CRITICAL and (check := state.check(check_id)) is not None and is_old(check, left_s):
+                    self._unconfirmed.add(check_id)
 
         self._changes.open(restore)
         self._push.load()
@@ -182,6 +191,15 @@ class LocalDriver:
             self.state.await_results()
         else:
             self._run_unknown_checks_early()
+
+    async def _prepare_sync(self, before_sync: Callable[[], Awaitable[None]] | None) -> None:
+        """Gives the checks with an old stored status a moment to run. The first sync revives the node, and would return a dead instance to
+        DNS with that status."""
+        if self._unconfirmed:
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._all_confirmed.wait(), CONFIRM_S)
+        if before_sync is not None:
+            await before_sync()
 
     async def change(self, make: Change, *subjects: str) -> None:
         """Changes registrations. When it returns, the change is durable and normally in the catalog: it waits for that for at most
@@ -273,10 +291,11 @@ class LocalDriver:
         self._changes.close()
 
     def _run_unknown_checks_early(self) -> None:
-        """Requests an early run of each check that is critical only for lack of a result, as after a crash or a leave."""
+        """Requests an early run of each check that is critical only for lack of a result, as after a crash or a leave, or whose
+        stored status is old."""
         now = asyncio.get_running_loop().time()
         for check_id, check in self.state.checks().items():
-            if check.status is HealthStatus.CRITICAL and not check.output:
+            if check_id in self._unconfirmed or (check.status is HealthStatus.CRITICAL and not check.output):
                 self._schedule.request_early_run(check_id, now, is_urgent=False)
 
     def _token_of_check(self, check_id: str) -> str:
@@ -285,7 +304,7 @@ class LocalDriver:
         return self._credentials.for_registration(own, is_defined=check is not None and self.state.is_defined(check)).secrets[0]
 
     def _on_check_result(self, check_id: str, outcome: Outcome) -> None:
-        if outcome.status is HealthStatus.CRITICAL and self._schedule.ran_early(check_id):
+        if outcome.status is HealthStatus.CRITICAL and self._schedule.ran_early(check_id) and check_id not in self._unconfirmed:
             return  # After a reboot, the application may still be starting. The failure must not count towards thresholds or removal.
         self._forget_stored_status(check_id)
         self.state.record_result(check_id, outcome.status, outcome.output, asyncio.get_running_loop().time())
@@ -300,6 +319,9 @@ class LocalDriver:
         if not self._results.has_observed(check_id):  # its first result: a stored heartbeat remains if it was a TTL check before
             self._ttl_states.forget(check_id)
         self._results.mark_observed(check_id)
+        self._unconfirmed.discard(check_id)
+        if not self._unconfirmed:
+            self._all_confirmed.set()
 
     def _propagate_changes(self) -> Set[str]:
         """Passes all changes since the last call to the check runs, the push and the waiting callers. Returns their keys."""

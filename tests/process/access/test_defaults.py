@@ -178,7 +178,8 @@ def test_a_server_whose_clients_have_all_left_stays_reachable(tmp_path):
         client.stop()
         server.sees(client="left")
         for _ in range(2):
-            server.stop().processes = [Running(site.program, tmp_path, command)]
+            server.stop()
+            server.processes = [Running(site.program, tmp_path, command)]
             put(server, "/v1/kv/a", 1)
             assert listens(address, 8301)
 

@@ -133,11 +133,13 @@ def test_an_older_raft_log_serves_only_after_a_recovery(node):
 def test_an_operator_can_bring_dropped_registrations_back(node):
     replace_local(node)
     stop(node, "local")
-    node.start_one(FORMER).wait_for_line("dropping the stored registrations", SOON_S)
+    node.start_one(FORMER).wait_for_line(LISTENS, SOON_S)
+    assert "move the kept files" in node.running[FORMER].output
     stop(node, FORMER)
     for file in list((node.directory / FORMER / "local/replaced").iterdir()):
         target = file.parent.parent / file.name
         shutil.rmtree(target, ignore_errors=True)
         file.replace(target)
     node.start_one(FORMER)
+    assert at_agent(node) == {"old"}, node.running[FORMER].output
     eventually(lambda: "old" in in_catalog(node), SOON_S)

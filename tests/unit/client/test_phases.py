@@ -217,11 +217,11 @@ class Application:
 def test_heartbeats_come_in_time_around_short_trouble(connect: Connect, trouble: str, seconds: float) -> None:
     async def longest_gap(phase: float) -> float:
         agent, client = connect()
-        application, registration = Application(), Registration(Service("web", port=80))
+        application, registration = Application(), Registration(Service("web", address="10.0.0.1", port=80))
         presence = Presence.__new__(Presence)  # without its thread
         vars(presence).update(_registration=registration, _application=application, _loop=asyncio.get_running_loop(), _last_warning="")
         presence._registered = asyncio.Event()
-        staying = asyncio.create_task(presence._keep_registered(client.agent, registration.instance_at([])))
+        staying = asyncio.create_task(presence._keep_registered(client.agent._http, registration.instance_at([])))
         await asyncio.sleep(1 + phase)
         if trouble == "stuck":
             application.stuck_until = now() + seconds

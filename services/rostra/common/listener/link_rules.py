@@ -45,7 +45,7 @@ def _keep(names: str, *, clear: str = "") -> Fields:
 FIELDS: Final[Mapping[str, Fields]] = {
     "RequestHeader": _keep("timeout_ms", clear="datacenter request_id secondary traceparent"),
     "ReadOptions": _keep("consistency wait_index wait_ms filter"),
-    "Hello": _keep("protocol_min protocol_max cluster_id role access", clear="node datacenter access_refusal process_id"),
+    "Hello": _keep("protocol_min protocol_max cluster_id role access", clear="node datacenter access_refusal process_id runs_local"),
     # The requests of a batch are filtered one by one, so only a nested batch is cleared. A watch_id could name another client's stream.
     "WatchRequest": _keep(
         "hello subscribe unsubscribe barrier pace receipt tokens keep place prompt_barriers receipts may_wait batches packed_layout",
@@ -73,7 +73,9 @@ FIELDS: Final[Mapping[str, Fields]] = {
     "ListNodeServicesRequest": _keep("header options node paged after without_check_outputs"),
     "ListChecksRequest": _keep("header options node service state node_meta paged after without_check_outputs", clear="near"),
     "ListInventoryRequest": _keep("header options paged after"),
-    "ExecuteQueryRequest": _keep("header options query limit forwarded without_check_outputs paged after", clear="near agent client"),
+    "ExecuteQueryRequest": _keep(
+        "header options query limit forwarded without_check_outputs paged after", clear="near agent client allow_parent"
+    ),
     # The IDs of queries and sessions are credentials too.
     "PreparedQuery": _keep("service dns_ttl", clear="id name session token template create_index modify_index"),
     "ServiceQuery": _keep("service only_passing ignore_check_ids tags node_meta service_meta connect", clear="failover near written_empty"),

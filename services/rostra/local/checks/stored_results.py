@@ -14,6 +14,15 @@ from rostra.local.ttl_states import TtlStates
 
 GRACE_S: Final = 60.0
 """A status expires this long after the check's next run would have been due at the latest."""
+OLD_S: Final = 20.0
+"""After an outage of this length, the node has been marked critical. Its stored statuses then keep nothing in DNS."""
+CONFIRM_S: Final = 2.0
+"""How long the first sync waits for new results in place of old ones."""
+
+
+def is_old(check: Check, left_s: float) -> bool:
+    """Whether the status was stored at least ``OLD_S`` ago. It expires in ``left_s`` seconds."""
+    return check.definition.interval_s + GRACE_S - left_s >= OLD_S
 
 
 class StoredResults:

@@ -7,6 +7,7 @@ from msgspec.structs import asdict, fields, replace
 
 from rostra.catalog.backup import backup
 from rostra.catalog.cluster import reconcile
+from rostra.catalog.cluster.trust import Trust
 from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration
 from rostra.common.model.catalog import Node, Registration
 from rostra.common.model.commands import FIELD_LEVELS, encode_command
@@ -66,7 +67,7 @@ def test_an_address_change_keeps_all_other_fields(has_newer_field):
     book, node = Book(), replace(sample(inspect.type_info(kind)), name="a")
     book.ok(Registration(node))
     moved = member("a", id=node.id)
-    book.ok(reconcile._reconcile_alive(book.state.store, moved, "dc1").command)
+    book.ok(reconcile._reconcile_alive(book.state.store, moved, Trust.TRUSTED, "dc1").command)
     stored = book.node("a")
     assert stored.tagged_addresses.items() > node.tagged_addresses.items()
     assert given(stored) == given(replace(node, address=moved.address, tagged_addresses=stored.tagged_addresses))

@@ -210,8 +210,8 @@ async def test_where_http_listens_on_ipv6_only_other_machines_cannot_use_ipv4() 
     assert not await port.refusal(path, b"", peer="ipv4:127.0.0.1:5")
 
 
-async def test_a_port_that_is_mentioned_has_no_rules() -> None:
-    assert not await Port(WRITERS, blocking("/"), "-grpc-port=8502").refusal(f"{KEYS}PutKey", b"")
+async def test_a_port_that_has_its_own_address_keeps_the_rules() -> None:
+    assert "block_endpoints" in await Port(blocking("/"), '-hcl=addresses { grpc = "0.0.0.0" }').refusal(f"{KEYS}PutKey", b"")
 
 
 @pytest.mark.parametrize(
