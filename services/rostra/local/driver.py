@@ -181,7 +181,7 @@ class LocalDriver:
             for check_id, status, output, left_s in (*heartbeats, *results):
                 state.restore_status(check_id, status, output, left_s, now)
             for check_id, status, _, left_s in results:
-                if status is not HealthStatus.CRITICAL and (check := state.check(check_id)) is not None and is_old(check, left_s):
+                if status is not HealthStatus.CRITICAL and (own := state.check(check_id)) is not None and is_old(own, left_s):
                     self._unconfirmed.add(check_id)
 
         self._changes.open(restore)
