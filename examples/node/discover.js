@@ -4,6 +4,8 @@
 //
 // It reads CONSUL_GRPC_ADDR and CONSUL_HTTP_TOKEN. With CONSUL_CACERT, it uses TLS.
 const fs = require("node:fs");
+const net = require("node:net");
+const tls = require("node:tls");
 const grpc = require("@grpc/grpc-js");
 const loader = require("@grpc/proto-loader");
 
@@ -11,10 +13,17 @@ const files = ["agent", "catalog", "keys"].map((name) => `rostra/v1/${name}.prot
 const { v1 } = grpc.loadPackageDefinition(loader.loadSync(files, { includeDirs: ["proto"], defaults: true })).rostra;
 
 const { CONSUL_GRPC_ADDR, CONSUL_HTTP_TOKEN, CONSUL_CACERT } = process.env;
-const security = CONSUL_CACERT ? grpc.credentials.createSsl(fs.readFileSync(CONSUL_CACERT)) : grpc.credentials.createInsecure();
+const address = CONSUL_GRPC_ADDR || "127.0.0.1:8502";
+const host = address.replace(/:\d+$/, "").replace(/^\[|\]$/g, "");
+// Node.js refuses an IP address as the TLS server name. So send another name, and check the certificate against the real host.
+const serverName = CONSUL_CACERT && net.isIP(host) ? { "grpc.ssl_target_name_override": "localhost" } : {};
+const verify = { checkServerIdentity: (_name, certificate) => tls.checkServerIdentity(host, certificate) };
+const security = CONSUL_CACERT
+  ? grpc.credentials.createSsl(fs.readFileSync(CONSUL_CACERT), null, null, verify)
+  : grpc.credentials.createInsecure();
 // Without pings, a watch on a frozen or unreachable agent never fails.
 const pings = { "grpc.keepalive_time_ms": 10_000, "grpc.keepalive_timeout_ms": 5000 };
-const connect = (Service) => new Service(CONSUL_GRPC_ADDR || "127.0.0.1:8502", security, pings);
+const connect = (Service) => new Service(address, security, { ...pings, ...serverName });
 const token = new grpc.Metadata();
 token.set("x-consul-token", CONSUL_HTTP_TOKEN || "");
 

@@ -213,7 +213,8 @@ acl policy list -token-file {folder}/job.jwt -token {a}f
 """
 OTHERWISE_SAID = re.compile(
     r"""(?sx) \nUsage:.* | Error\ connecting\ to.* | parameter\. | (?<=reset\ index:\ )\d+ | The\ token\ has\ lost.*
-    | Error\ (when\ retrieving\ current[a-z ]+ | reading[a-z ]+"[^"]*" | determining[a-z ]+ID): """
+    | Error\ (when\ retrieving\ current[a-z ]+ | reading[a-z ]+"[^"]*" | determining[a-z ]+ID):
+    | (Unexpected\ response\ code:\ 403 | Token\ not\ found\ with\ ID\ "[^"]*")\ (?=\(ACL\ not\ found\))"""
 )
 """Parts of errors that may differ: the reason counts. Consul adds its help to some."""
 
