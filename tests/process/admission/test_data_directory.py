@@ -158,6 +158,7 @@ EXPECTED = {
     "admin.env": Starts("management token file is empty or incomplete"),
     "roles.json": Starts("failed to read the node's process list"),
     "lock-history.json": Starts("failed to read the lock history"),
+    "deny-by-default": Starts(),
     "*.identity": Starts(),
     "*.generation": Starts("failed to read the generation"),
     "*.lock": Starts(),

@@ -14,6 +14,7 @@ import pytest
 
 from tests.support.waiting import Stopwatch, eventually
 
+from ..harness.defaults import GOSSIP_KEY
 from ..harness.fleet import AGENTS, Fleet, Node
 from ..harness.http import Json, index_of
 from ..harness.lan import Lan, reason_against
@@ -38,7 +39,7 @@ def lan() -> Iterator[Lan]:
 @pytest.fixture(scope="module")
 def started(lan: Lan, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
     """Use ``fleet``."""
-    fleet = Fleet(tmp_path_factory.mktemp("choice"), AGENTS, lan=lan, flags=[ACL], token=MANAGEMENT)
+    fleet = Fleet(tmp_path_factory.mktemp("choice"), AGENTS, lan=lan, flags=[ACL, f"-encrypt={GOSSIP_KEY}"], token=MANAGEMENT)
     for name in CLIENTS:
         fleet.add_client(name)
     with fleet.running():

@@ -13,6 +13,7 @@ import pytest
 from tests.support.waiting import eventually
 
 from ..deploy.previous import LAST, NoHistory, commit_of, prepared_version
+from ..harness.defaults import GOSSIP_KEY
 from ..harness.etcd import Etcd, Member
 from ..harness.fleet import AGENTS, ROLES_APART, Fleet
 from ..harness.lan import NOBODY, Lan, reason_against
@@ -22,7 +23,11 @@ pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]
 SOON_S = 30.0
 EAST = ("east-s1", "east-s2", "east-s3")
 WEST = ("west-s1", "c1")
-SHARED = ('-hcl=primary_datacenter = "east"', "-hcl=performance { raft_multiplier = 5 } autopilot { cleanup_dead_servers = false }")
+SHARED = (
+    f"-encrypt={GOSSIP_KEY}",
+    '-hcl=primary_datacenter = "east"',
+    "-hcl=performance { raft_multiplier = 5 } autopilot { cleanup_dead_servers = false }",
+)
 ACL = """-hcl=acl {
   enabled = true  default_policy = "deny"  enable_token_replication = true
   tokens { %s  default = "root" }

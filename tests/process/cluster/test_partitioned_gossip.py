@@ -6,6 +6,7 @@ import pytest
 
 from tests.support.waiting import eventually
 
+from ..harness.defaults import GOSSIP_KEY
 from ..harness.fleet import AGENTS, Fleet
 from ..harness.lan import Lan, reason_against
 from .acl_cluster import ACL, MANAGEMENT, SERVERS, TOGETHER_S, put
@@ -34,7 +35,7 @@ def members(node):
 
 
 def test_healthy_nodes_keep_their_sessions_and_leadership_moves(lan, tmp_path):
-    fleet = Fleet(tmp_path, AGENTS, lan=lan, flags=[ACL, DEFAULT_SUSPICION], token=MANAGEMENT)
+    fleet = Fleet(tmp_path, AGENTS, lan=lan, flags=[ACL, f"-encrypt={GOSSIP_KEY}", DEFAULT_SUSPICION], token=MANAGEMENT)
     with fleet.running():
         fleet.wait_until_whole(TOGETHER_S)
         leader = fleet.leader()
