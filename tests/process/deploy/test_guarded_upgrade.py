@@ -101,7 +101,8 @@ def test_servers_are_upgraded_under_writes_and_an_old_client_agent_keeps_working
         woken = pool.submit(client.api.get, f"{path}&index={index}&wait=5m", within_s=SOON_S, headers=program)
         cluster.replace(server, version, load)
         use(client, name, program, operator)
-        assert woken.result(SOON_S).json() == name
+        response = woken.result(SOON_S)
+        assert (response.status_code, response.text) == (200, f'"{name}"')
 
     with ThreadPoolExecutor(1) as pool, Load(cluster.servers) as load:
         use(client, "before", program, operator)

@@ -12,6 +12,7 @@ from rostra.common.role_clients.consensus import MAX_CHUNK_BYTES, SnapshotStart
 from rostra.common.rpc.inprocess import MAX_MESSAGE_BYTES
 from rostra.consensus.etcd.log import PAGE
 from rostra.errors import BadRequest
+from rostra.version import COMMAND_LEVEL
 
 from ..consensus.engines import Server, follow, running
 
@@ -29,7 +30,7 @@ async def hand_over(leader: Server, index: int, data: bytes) -> None:
     """As the leader's state machine: stores a snapshot of everything up to ``index``."""
     async with leader.client() as client:
         cluster_id = (await client.get_status()).cluster_id
-        async with client.attach(primary=True) as stream:
+        async with client.attach(primary=True, command_level=COMMAND_LEVEL) as stream:
             last = (await follow(stream, index)).entries[-1]
             await stream.send_snapshot_start(SnapshotStart(cluster_id, last.index, last.term))
             for offset in range(0, len(data), MAX_CHUNK_BYTES):
