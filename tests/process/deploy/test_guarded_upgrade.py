@@ -4,6 +4,7 @@ Its client agent is not upgraded, and keeps working. At the end, one server goes
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -98,10 +99,14 @@ def test_servers_are_upgraded_under_writes_and_an_old_client_agent_keeps_working
         """A blocking query waits at the client agent meanwhile, for a key that is written afterwards."""
         path = f"/v1/kv/{name}?raw"
         index = index_of(client.api.get(path, headers=program))
-        woken = pool.submit(client.api.get, f"{path}&index={index}&wait=5m", within_s=SOON_S, headers=program)
+        wait = partial(client.api.get, f"{path}&index={index}&wait=5m", within_s=SOON_S, headers=program)
+        woken = pool.submit(wait)
         cluster.replace(server, version, load)
         use(client, name, program, operator)
         response = woken.result(SOON_S)
+        if response.status_code == 404:  # the versions describe a token's permissions differently, and such a change ends the wait
+            assert index_of(response) == index
+            response = wait()
         assert (response.status_code, response.text) == (200, f'"{name}"')
 
     with ThreadPoolExecutor(1) as pool, Load(cluster.servers) as load:

@@ -66,5 +66,5 @@ def test_grpc(gateway):
         for method, request, ids in calls:
             with pytest.raises(grpc.RpcError) as raised:
                 method(request, timeout=60)
-            escaped = raised.value.details().replace('"', r'\"')
+            escaped = raised.value.details().replace('"', r"\"")
             assert escaped in logged(gateway, f" refused: {ids}from=127.0.0.1 status={raised.value.code().name} ")
