@@ -159,14 +159,18 @@ def _resolve_agents(merged: Merged, diagnostics: Diagnostics) -> None:
             )
         _clear(merged, INTERNAL_RPC, FILES, "incomplete" if files else "default")
         values["tls.internal_rpc.verify_incoming"] = False
-    if values[VERIFIES_NAMES] and not values["datacenter"]:
+    if _has_chosen_names(merged) and values[VERIFIES_NAMES] and not values["datacenter"]:
         diagnostics.problem(
             "-datacenter", "verify_server_hostname verifies names that contain the datacenter: set the datacenter for this process too"
         )
 
 
+def _has_chosen_names(merged: Merged) -> bool:
+    return bool(_source(merged, INTERNAL_RPC, "verify_server_hostname"))
+
+
 def _verify_names_by_default(merged: Merged, diagnostics: Diagnostics) -> None:
-    if merged.values[VERIFIES_NAMES] is not None:
+    if _has_chosen_names(merged):
         return
     if not _has_authority(merged, INTERNAL_RPC):
         merged.derive(VERIFIES_NAMES, False, "default")
