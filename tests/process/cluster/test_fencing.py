@@ -142,7 +142,8 @@ def test_the_only_server_loses_its_log_and_keeps_the_rest(tmp_path, is_lost_by_l
         holders, server = Holders(), site.machine("server")
         holders.take_turns(server.start(*ALONE, program=released() if is_lost_by_last_release else None))
         if is_lost_by_last_release:
-            eventually(lambda: "cluster" in server.api.get("/v1/agent/members").json()[0]["Tags"], SOON_S, "gossip knows the cluster")
+            peers = server.data / "gossip" / "lan.peers"
+            eventually(lambda: json.loads(peers.read_text())["peers"]["cluster"], SOON_S, "gossip has stored the cluster")
             server.stop()
         for _ in range(2):
             server.kill()
