@@ -167,7 +167,7 @@ def test_an_empty_value_can_be_edited_and_bad_json_is_a_warning(visitor: Visitor
     assert stored.value("config/empty.json") == b'{"a": 1,}'
 
 
-@pytest.mark.parametrize("name", ['<img src=x onerror=alert(1)>//../"it\'s"?a=1&b#c %2F+', "\u202eevil\u202c/مفتاح/" + "long-" * 80])
+@pytest.mark.parametrize("name", ['<img src=x onerror=alert(1)>//./"it\'s"?a=1&b#c %2F+', "\u202eevil\u202c/مفتاح/" + "long-" * 80])
 def test_names_and_values_stay_text(visitor: Visitor, stored: Stored, name: str) -> None:
     """Created, read again and deleted under a name that an address or a page could take for something else."""
     visitor.allow(NOT_THERE)

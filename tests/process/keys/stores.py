@@ -179,7 +179,7 @@ class GrpcStore:
         return response.applied, response.index
 
     def create_session(self, lock_delay_s: int) -> str:
-        session = sessions_pb2.Session(node=self.server, lock_delay_ns=lock_delay_s * 10**9)
+        session = sessions_pb2.Session(node=self.server, ttl="1h", lock_delay_ns=lock_delay_s * 10**9 or 1)  # 0 would mean the default
         return str(self._ask(self._sessions.CreateSession, sessions_pb2.CreateSessionRequest(session=session)).id)
 
     def end_session(self, session: str) -> None:
