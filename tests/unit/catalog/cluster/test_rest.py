@@ -53,8 +53,8 @@ async def test_work_at_rest_does_not_grow_with_the_catalog(*, leads):
                 await asyncio.sleep(RECONCILE_S)
             return count()
 
-    small, large = await lines(2), await lines(102)
-    assert large - small < 100, "a line for each node"
+    small, large = await lines(2), await lines(602)  # so many that one more run of a periodic task is no line for each
+    assert large - small < 600, "a line for each node"
 
 
 @pytest.mark.parametrize(
