@@ -24,3 +24,8 @@ def note_strict_defaults(merged: Merged, diagnostics: Diagnostics) -> None:
         diagnostics.note("If the cluster has granted a lock, a recovery raises the indexes beyond 32 bits.")
     if has_catalog and values["backup.to"]:
         diagnostics.note("Besides one backup for each interval, the newest backup.keep files are kept.")
+    if "local" in values["roles"]:
+        diagnostics.note("A deregistration or maintenance mode that cannot be stored returns an error.")
+        diagnostics.note("The Python client does not register a detected loopback address, unless the servers are on loopback too.")
+    if "gossip" not in values["roles"] and not {"consensus", "local"}.isdisjoint(values["roles"]):
+        diagnostics.note("A process that another has replaced does not return with its old data.")

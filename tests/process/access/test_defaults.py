@@ -14,7 +14,6 @@ from ..etcd.cluster import on_etcd
 from ..external.targets import isolated
 from ..harness import etcd
 from ..harness.defaults import SOON_S
-from ..harness.http import Api
 from ..harness.machines import DEFAULT_PORTS, Site
 from ..harness.running import Running
 from ..tls.pki import Pki
@@ -192,16 +191,19 @@ def test_the_grpc_port_of_a_file_for_envoy_takes_no_write_that_http_refuses(tmp_
         assert call(server.grpc, PUT_KEY, PutKeyRequest(key=b"a")) == "PERMISSION_DENIED"
 
 
-def test_names_with_two_dots_and_signing_keys_over_plain_http_are_refused(tmp_path):
+def test_new_names_with_two_dots_are_refused(tmp_path):
+    with Site(tmp_path) as site:
+        server = site.server("one").serves()
+        assert server.api.put("/v1/txn", [{"KV": {"Verb": "set", "Key": "app/../db"}}]).status_code == 400
+
+
+def test_signing_keys_are_not_fetched_over_plain_http(tmp_path):
     with Site(tmp_path) as site:
         server = site.machine("one", "-server", "-bootstrap", ACL).start()
         put(server, "/v1/kv/a", 1)
-        api = Api(server.http)
-        api.act_for(ROOT)
-        assert api.put("/v1/txn", [{"KV": {"Verb": "set", "Key": "app/../db"}}]).status_code == 400
+        server.api.act_for(ROOT)
         method = {"Name": "ci", "Type": "jwt", "Config": {"JWKSURL": "http://127.45.257:1/keys"}}  # a name of a loopback address
-        assert "acl.require_https_for_jwks" in api.put("/v1/acl/auth-method", method).text
-        api.close()
+        assert "acl.require_https_for_jwks" in server.api.put("/v1/acl/auth-method", method).text
 
 
 def test_validate_and_move_check_name_the_strict_defaults(tmp_path):
