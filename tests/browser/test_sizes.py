@@ -7,7 +7,7 @@ from .conftest import visiting
 from .received import Received
 
 FIRST_KB = 70
-ALL_KB = 160
+ALL_KB = 155
 MENU = ("Changes", "Services", "Nodes", "Map", "Keys", "Locks", "Cluster", "Status", "Access", "Settings")
 
 

@@ -11,7 +11,7 @@ from typing import Final
 from msgspec import Struct
 
 from rostra.gateway.console.events import StreamEvent
-from rostra.gateway.console.modules import PAGES, bundle, compact
+from rostra.gateway.console.modules import PAGES, bundle, compact, join_lines
 from rostra.gateway.http.compression import BEST_LEVEL, deflate_block
 
 STATIC: Final = Path(__file__).parent / "static"
@@ -51,7 +51,7 @@ class Assets:
         paths = {path.relative_to(directory).as_posix(): path for path in sorted(directory.rglob("*")) if path.suffix in MEDIA_TYPES}
         sources = {name: path.read_text("utf-8") for name, path in paths.items() if path.suffix == SCRIPT}
         scripts = {name: script.encode() for name, script in bundle(sources).items()}
-        style = compact(paths.pop(STYLE).read_text("utf-8")).encode()
+        style = join_lines(compact(paths.pop(STYLE).read_text("utf-8"))).encode()
         images = {name: path.read_bytes() for name, path in paths.items() if path.suffix != SCRIPT}
         self.inline: Mapping[str, Inline] = {STYLE: _inline(b"<style>", style, b"</style>\n")} | {
             name: _inline(b'<script type="module">', script, b"</script>\n") for name, script in scripts.items()

@@ -22,6 +22,8 @@ PAGES: Final = "pages/"
 _COMMENT: Final = re.compile(r"^[ \t]*(?://.*|/\*(?:[^*]|\*(?!/))*\*/[ \t]*)\n", re.MULTILINE)
 """A comment with nothing else on its lines."""
 _INDENT: Final = re.compile(r"^ +", re.MULTILINE)
+_NEEDLESS_BREAK: Final = re.compile(r"^(?!.*//)(.*[,;{}(\[])\n+", re.MULTILINE)
+"""The end of a line after punctuation, unless the line may have a comment."""
 _IMPORT: Final = re.compile(r'^import (?:(\{[^}]*\}) from )?"(\.{1,2}/[^"]+)";\n', re.MULTILINE)
 _EXPORT: Final = re.compile(r"^export ((?:const|class|function|async function) (\w+))", re.MULTILINE)
 _DEFAULT: Final = "export default "
@@ -54,6 +56,11 @@ def compact(source: str) -> str:
     return _INDENT.sub("", _COMMENT.sub("", source)).lstrip()
 
 
+def join_lines(source: str) -> str:
+    """Returns a compact script or stylesheet without needless line breaks. ``deno fmt`` has written all semicolons."""
+    return _NEEDLESS_BREAK.sub(r"\1", source)
+
+
 def _with_imports(names: Iterable[str], imports: Mapping[str, Sequence[str]]) -> list[str]:
     """Returns these modules and all that they import, in the order in which they run."""
     found: list[str] = []
@@ -79,6 +86,7 @@ def _wrap_module(name: str, source: str) -> str:
     if f"\n{_DEFAULT}" in body:
         body = body.replace(f"\n{_DEFAULT}", f"\nconst {_DEFAULT_NAME} = ")
         exports.append(_DEFAULT_NAME)
+    body = join_lines(body)
     return f"const {_variable(name)} = (() => {{\n{body}return {{ {', '.join(exports)} }};\n}})();\n"
 
 

@@ -21,21 +21,21 @@ def test_what_the_main_script_and_several_pages_import_is_there_once() -> None:
     scripts = bundle(MODULES)
     assert scripts["common.js"].splitlines() == [
         "globalThis.$pages = {};",
-        "const $app = (() => {", "const SIZE = 1;", "async function go() {", "f(`${SIZE}`); // do", "}", "return { go };", "})();",
-        "const $both = (() => {", "const SIZE = 2;", "class Both {}", "return { Both };", "})();",
+        "const $app = (() => {", "const SIZE = 1;async function go() {f(`${SIZE}`); // do", "}return { go };", "})();",
+        "const $both = (() => {", "const SIZE = 2;class Both {}return { Both };", "})();",
         "globalThis.$modules = { $app, $both };",
     ]  # fmt: skip
     assert scripts["main.js"].splitlines() == [
-        "const { $app } = $modules;", "const $main = (() => {", "const { go } = $app;", "", "go();", "return {  };", "})();",
+        "const { $app } = $modules;", "const $main = (() => {", "const { go } = $app;go();return {  };", "})();",
     ]  # fmt: skip
 
 
 def test_a_page_has_the_rest() -> None:
     assert bundle(MODULES)["pages/a.js"].splitlines() == [
         "const { $both } = $modules;",
-        "const $one = (() => {", "const one = 1;", "return { one };", "})();",
-        "const $pages_a = (() => {", "const { Both: Two } = $both;", "const { one } = $one;", "", "const $default = [Two, one];",
-        "return { $default };", "})();",
+        "const $one = (() => {", "const one = 1;return { one };", "})();",
+        "const $pages_a = (() => {", "const { Both: Two } = $both;const { one } = $one;const $default = [Two, one];return { $default };",
+        "})();",
         "$pages.a = $pages_a.$default;",
     ]  # fmt: skip
 
