@@ -25,7 +25,8 @@ from rostra.config.keys import FLAGS, SETTINGS
 from rostra.config.layouts.dev_node import resolve_dev_node
 from rostra.config.layouts.node_key import resolve_node_key
 from rostra.config.layouts.shared import imply_server, resolve_shared
-from rostra.config.lone_server import guard_tokens, keep_on_loopback
+from rostra.config.lone_server import ORIGIN as LONE_SERVER
+from rostra.config.lone_server import guard_tokens, keep_on_loopback, serves_network
 from rostra.config.merged import Merged, merge
 from rostra.config.network import fill_templates, resolve_addresses
 from rostra.config.public_grpc import resolve_public_grpc
@@ -223,6 +224,8 @@ def _apply_rules(merged: Merged, role: str | None, machine: Machine, diagnostics
         "roles.spans_hosts": spans_hosts,
         "roles.dev_dir": dev_dir,
         "roles.dev_addr": dev_addr,
+        "addresses.is_kept_on_loopback": merged.origins["bind_addr"] == LONE_SERVER,
+        "addresses.serves_network": serves_network(merged, merged.values["roles"]),
         "addresses.tagged": tagged,
         "watches": resolve_watches(merged, diagnostics),
         **public_grpc,

@@ -2,6 +2,7 @@
 (docs/reference/security.md#servers-without-a-gossip-key-or-tls). A *lone* server is one that elects itself."""
 
 import os
+from collections.abc import Collection
 from contextlib import suppress
 from ipaddress import ip_address
 from pathlib import Path
@@ -17,6 +18,7 @@ from rostra.config.merged import Merged
 from rostra.config.raw_values import Diagnostics
 
 LOOPBACK: Final = "127.0.0.1"
+ORIGIN: Final = "lone server"
 _JOIN_PATHS: Final = ("retry_join", "start_join")
 _NETWORK_PATHS: Final = (
     *_JOIN_PATHS,
@@ -25,6 +27,7 @@ _NETWORK_PATHS: Final = (
     *(f"{section}ca_{kind}" for section in ("", "tls.defaults.", "tls.internal_rpc.") for kind in ("file", "path")),
 )
 """The settings that show that other machines take part."""
+_CLIENT_PORTS: Final = {"http": "gateway", "https": "gateway", "grpc": "gateway", "dns": "dns"}
 _ADD_KEY: Final = 'add encrypt = "KEY" to every agent, with one key from rostra keygen. Safer: create a secure cluster with rostra init'
 
 
@@ -35,11 +38,16 @@ def keep_on_loopback(merged: Merged, diagnostics: Diagnostics, *, voters_expecte
     is_lone = values["server"] and "gossip" in values["roles"] and _is_lone(merged, voters_expected)
     if not is_lone or not values["data_dir"] or merged.origins["bind_addr"] != "default" or spans_hosts or diagnostics.is_partial:
         return
-    if diagnostics.bad_paths or any(values[path] for path in _NETWORK_PATHS) or _has_gossip_key(merged) or _serves_network(merged):
+    if (
+        diagnostics.bad_paths
+        or any(values[path] for path in _NETWORK_PATHS)
+        or _has_gossip_key(merged)
+        or serves_network(merged, ("gateway", "dns"))
+    ):
         return
     diagnostics.note(f"A lone server listens only on {LOOPBACK}, unless it knows other machines. To let them join, set bind_addr.")
     if not _awaits_import(merged) and not _knows_other_machines(merged):
-        merged.derive("bind_addr", LOOPBACK, "lone server")
+        merged.derive("bind_addr", LOOPBACK, ORIGIN)
         diagnostics.warn("-bind", f"this server listens only on {LOOPBACK}, like its API: to let other machines join, add -bind=ADDRESS")
 
 
@@ -70,10 +78,10 @@ def _has_bootstrapped(merged: Merged, voters_expected: int) -> bool:
     return not (voters_expected or any(merged.values[path] for path in _JOIN_PATHS)) and bool(_peers(merged, "lan").cluster)
 
 
-def _serves_network(merged: Merged) -> bool:
-    """Whether a port for applications may listen on a network address."""
+def serves_network(merged: Merged, roles: Collection[str]) -> bool:
+    """Whether a port that one of the roles opens for applications would listen on a network address."""
     values = merged.values
-    listeners = [name for name in ("http", "https", "grpc", "dns") if values[f"ports.{name}"] > 0]
+    listeners = [name for name, role in _CLIENT_PORTS.items() if role in roles and values[f"ports.{name}"] > 0]
     addresses = (address for name in listeners for address in values[f"addresses.{name}"] or values["client_addr"])
     return any(not address.startswith(UNIX) and not ip_address(address).is_loopback for address in addresses)
 

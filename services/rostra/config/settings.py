@@ -42,6 +42,10 @@ class Addresses(Group, frozen=True):
     bind: str
     binds_like_node: bool
     """Whether this process has neither gossip nor an address of its own, so that ``bind`` is only a default."""
+    is_kept_on_loopback: bool
+    """Whether ``bind`` is a loopback address because this is a lone server (``rostra.config.lone_server``)."""
+    serves_network: bool
+    """Whether a port for applications in this process listens on a network address."""
     advertise: str
     advertise_wan: str
     tagged: dict[str, str]

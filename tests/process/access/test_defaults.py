@@ -164,6 +164,29 @@ def test_a_lone_server_is_as_closed_as_its_api(tmp_path, roles):
 
 
 @isolated
+def test_no_process_offers_the_network_a_loopback_address_that_nobody_chose(tmp_path):
+    add_addresses(1)
+    with Site(tmp_path, ports=DEFAULT_PORTS) as site:
+        server = site.machine("lone", host="127.0.0.1")
+
+        def start(role, *flags):
+            command = [role, "-server", "-bootstrap", "-node=lone", f"-data-dir={server.data}", *flags]
+            server.processes.append(Running(site.program, tmp_path, command))
+            return server.process
+
+        gossip = start("gossip")
+        start("consensus")
+        start("catalog")
+        for role in ("dns", "gateway"):
+            start(role, "-client=0.0.0.0")
+            assert "give gossip the same -client" in server.refusal()
+        gossip.kill()
+        start("gossip", "-bind=127.0.0.1")
+        start("gateway", "-client=0.0.0.0")
+        put(server, "/v1/kv/a", 1)
+
+
+@isolated
 def test_a_server_whose_clients_have_all_left_stays_reachable(tmp_path):
     add_addresses(1)
     address = f"{NETWORK}.1"

@@ -26,6 +26,7 @@ from rostra.common.model.servers import (
     ETCD,
     EXPECT_TAG,
     LAN_PORT_TAG,
+    LOOPBACK_TAG,
     ROLE_TAG,
     SERVER_ROLE,
     WAN_PORT_TAG,
@@ -112,6 +113,8 @@ def gossip_tags(settings: Settings, identity: Identity) -> dict[str, str]:
             tags[ADMISSION_TAG] = f"{settings.ports.admission}:{NodeKeys(settings).authority_name()}"
         if settings.etcd.is_on:
             tags[ENGINE_TAG] = ETCD
+        if settings.addresses.is_kept_on_loopback:
+            tags[LOOPBACK_TAG] = "1"
         if settings.is_joining_dev:
             tags[DEV_JOIN_TAG] = str(time.time_ns() // 1_000_000)
         if settings.server.bootstrap or settings.server.bootstrap_expect == 1:

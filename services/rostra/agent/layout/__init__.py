@@ -4,6 +4,7 @@
 ``identity_rules``  the decisions for those two modules: start, wait, restart or refuse
 ``missing_flags``   names the flag that a process lacks to reach another one
 ``wrong_flags``     stops a process whose flag points to the wrong node or role
+``loopback_node``   stops a process that serves the network for a node that is on loopback by default
 ``announced_port``  checks that a server can be reached at the port that it announces
 ``role_links``      checks the connections to consensus and the catalog on other hosts
 ``dev_directory``   the directory in which the processes of a development node find each other

@@ -23,6 +23,7 @@ from msgspec.structs import replace
 
 from rostra.agent.layout import identity_rules as rules
 from rostra.agent.layout.identity_rules import AddressKind, Decision, NodeFacts, ProcessSetup, RebuildEvidence, Relation
+from rostra.agent.layout.loopback_node import require_reachable_node
 from rostra.agent.layout.missing_flags import RESPONSE_TIMEOUT_S, WARNING_INTERVAL_S, advice_to_reach
 from rostra.agent.node.generations import Generation, Store, generations_from_proto
 from rostra.agent.node.roster import listed_roles
@@ -41,7 +42,7 @@ from rostra.common.rpc.health import is_serving
 from rostra.common.rpc.targets import UNIX, host_name
 from rostra.config import Loaded, Settings
 from rostra.config.roles import WITHOUT_LISTENER
-from rostra.errors import Conflict, PermissionDenied, RostraError, TooOld, Unavailable, Unsupported
+from rostra.errors import ConfigError, Conflict, PermissionDenied, RostraError, TooOld, Unavailable, Unsupported
 from rostra.v1.processes_pb2 import GetListRequest, GetListResponse, NodeProcess, TokenChange
 from rostra.v1.processes_pb2_grpc import ProcessServiceStub
 from rostra.version import VERSION, is_too_old, too_old_message
@@ -129,6 +130,7 @@ class IdentitySearch:
                 reported, decision = await self.fetch_and_decide()
                 if decision is not Decision.ACCEPT:
                     break
+                await require_reachable_node(self._settings, reported.identity, self.gossip)
                 listed = await self._list_processes() or GetListResponse()
                 if await self._is_role_free(reported, generations_from_proto(listed.generations)):
                     self.token_changes = listed.token_changes if self.setup.has_own_tokens else ()
@@ -136,7 +138,7 @@ class IdentitySearch:
                 self._wiring.reconnect("gossip")
                 await asyncio.sleep(RESPONSE_TIMEOUT_S)
                 continue
-            except TooOld:
+            except TooOld, ConfigError:
                 raise
             except OSError as error:
                 raise RostraError(f"cannot take over with the data in {error.filename}: {error.strerror}") from None
