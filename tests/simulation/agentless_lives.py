@@ -21,8 +21,8 @@ from rostra.common.model.virtual_nodes import is_unconfirmed
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.errors import Conflict
-from rostra.gateway.console.runners import agentless_verdict
-from rostra.gateway.console.verdicts import State
+from rostra.gateway.status.runners import agentless_verdict
+from rostra.gateway.status.verdicts import State
 from rostra.local.role import LocalRole, LocalSettings
 from rostra.v1 import agent_pb2
 from rostra.v1.maintenance_pb2 import OrderMaintenanceRequest

@@ -130,7 +130,7 @@ EXCLUDED = {
     ("config/admission.py", "remove {path}: with -init"): "removes a setting",
     ("local/refusals.py", "It has its own token"): "removes a setting",
     ("container_routes.py", "it has no label"): "removes a label",
-    ("console/runners.py", "delete the check"): "deregisters one check",
+    ("status/runners.py", "delete the check"): "deregisters one check",
 }
 
 

@@ -6,6 +6,7 @@ Each directory imports only those above it:
 ``http``         request and response types, and their wire encoding
 ``reads``        reads from the views: cached responses and blocking queries
 ``api``          the endpoints, one directory for each subject
+``status``       evaluates whether a node and its cluster are healthy
 ``console``      ``/v1/console`` and the web console
 ``server``       sockets and connections, and the steps of a request
 ``grpc_port``    the gRPC port for clients

@@ -9,7 +9,7 @@ import pytest
 
 from rostra.agent.directory import DataDirectory
 from rostra.cli.commands import status as command
-from rostra.gateway.console.verdicts import forbidden, with_unchecked_token
+from rostra.gateway.status.verdicts import forbidden, with_unchecked_token
 
 from .conftest import FakeAgent, Rostra
 

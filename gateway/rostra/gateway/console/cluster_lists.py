@@ -19,15 +19,15 @@ from rostra.common.model.servers import CLUSTER_TAG, are_on_etcd, is_server, may
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.errors import NoPath, RostraError
 from rostra.gateway.api.base.endpoint_group import EndpointContext, EndpointGroup
+from rostra.gateway.api.base.messages import Fields
 from rostra.gateway.api.base.remote_datacenters import no_path
-from rostra.gateway.console.certificates import certificates, expired_servers
-from rostra.gateway.console.cluster import by_autopilot, by_consensus, by_gossip, member_counts, summary_of
 from rostra.gateway.console.hidden import hidden_from
 from rostra.gateway.console.lists import NON_BLOCKING, Lists
-from rostra.gateway.console.messages import Fields
-from rostra.gateway.console.role_reports import RoleReports
-from rostra.gateway.console.roles import NoReport, Report, split_processes, with_roles
 from rostra.gateway.http.request import Request
+from rostra.gateway.status.certificates import certificates, expired_servers
+from rostra.gateway.status.cluster import by_autopilot, by_consensus, by_gossip, member_counts, summary_of
+from rostra.gateway.status.role_reports import RoleReports
+from rostra.gateway.status.roles import NoReport, Report, split_processes, with_roles
 
 QUERY_TIMEOUT_S: Final = 2.0
 """How long to wait for the leader and for gossip. After that, their information is shown as unknown."""

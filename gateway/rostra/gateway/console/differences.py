@@ -5,7 +5,7 @@ from typing import Any, Final
 
 import msgspec
 
-from rostra.gateway.console.messages import Fields
+from rostra.gateway.api.base.messages import Fields
 
 type RowKey = Callable[[Fields], str]
 

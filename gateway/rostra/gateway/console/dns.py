@@ -10,8 +10,8 @@ from rostra.common.model.processes import NodeProcess, ProcessState
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.taken_ports import closed_listeners
 from rostra.gateway.api.base.endpoint_group import EndpointGroup
+from rostra.gateway.api.base.messages import Fields
 from rostra.gateway.console.hidden import hidden_from
-from rostra.gateway.console.messages import Fields
 from rostra.gateway.console.parameters import required
 from rostra.gateway.http.request import Request
 

@@ -12,6 +12,7 @@ from rostra.common.access.caller import unrestricted
 from rostra.common.access.levels import Level, Resource
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.gateway.api.base.endpoint_group import EndpointContext, EndpointGroup
+from rostra.gateway.api.base.messages import Fields
 from rostra.gateway.api.base.permissions import READ, SEE_KEYS, SEE_NODES, SEE_SERVICES, SEE_SESSIONS, On, Requirement
 from rostra.gateway.api.base.route import OLD_SERVERS, TENANCY_CHECKS, Handler, Route
 from rostra.gateway.api.operator.node_coordinates import NodeCoordinates
@@ -20,7 +21,6 @@ from rostra.gateway.console.dns import DnsCheck
 from rostra.gateway.console.events import gzipped, plain
 from rostra.gateway.console.hidden import filter_headers, hidden_from, readable_by
 from rostra.gateway.console.lists import NON_BLOCKING, Lists
-from rostra.gateway.console.messages import Fields
 from rostra.gateway.console.node_map import NodeMap
 from rostra.gateway.console.parameters import invalid
 from rostra.gateway.console.status import StatusEndpoint

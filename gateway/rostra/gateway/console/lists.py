@@ -20,11 +20,11 @@ from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.role_clients.console import ConsoleClient
 from rostra.common.role_clients.dns import DnsClient
 from rostra.errors import BadRequest, NoPath, RostraError
+from rostra.gateway.api.base.messages import Fields, response_fields
 from rostra.gateway.api.base.remote_datacenters import no_path, other_datacenter
 from rostra.gateway.console import parameters as read
 from rostra.gateway.console.dns import dns_outage, dns_service
 from rostra.gateway.console.hidden import hidden_from
-from rostra.gateway.console.messages import Fields, response_fields
 from rostra.gateway.http.request import Request
 from rostra.gateway.http.response import HttpError
 from rostra.v1 import console_pb2 as console

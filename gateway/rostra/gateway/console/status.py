@@ -32,21 +32,21 @@ from rostra.common.role_clients.gossip import LAN, WAN
 from rostra.common.role_clients.secrets import RecoveryMark
 from rostra.errors import PermissionDenied, RostraError, Unavailable, UnknownToken
 from rostra.gateway.api.base.endpoint_group import EndpointContext, EndpointGroup
+from rostra.gateway.api.base.messages import Fields
 from rostra.gateway.api.base.permissions import UNCHECKED
-from rostra.gateway.console import verdicts
-from rostra.gateway.console.backups import backups_verdict, needs_mark
-from rostra.gateway.console.certificates import certificates
 from rostra.gateway.console.cluster_lists import QUERY_TIMEOUT_S, ClusterLists, visible
 from rostra.gateway.console.hidden import hidden_from
-from rostra.gateway.console.messages import Fields
-from rostra.gateway.console.own_node import own_node_verdicts
 from rostra.gateway.console.parameters import invalid
-from rostra.gateway.console.runners import agentless_verdict, runners_verdict, unrun_checks_verdict
-from rostra.gateway.console.split_servers import disks_verdict
-from rostra.gateway.console.troubles import Observations, has_lost_cluster, rejection_verdict, trouble_verdicts
-from rostra.gateway.console.verdicts import OwnToken, Verdict
-from rostra.gateway.console.versions import versions_verdict
 from rostra.gateway.http.request import Request
+from rostra.gateway.status import verdicts
+from rostra.gateway.status.backups import backups_verdict, needs_mark
+from rostra.gateway.status.certificates import certificates
+from rostra.gateway.status.own_node import own_node_verdicts
+from rostra.gateway.status.runners import agentless_verdict, runners_verdict, unrun_checks_verdict
+from rostra.gateway.status.split_servers import disks_verdict
+from rostra.gateway.status.troubles import Observations, has_lost_cluster, rejection_verdict, trouble_verdicts
+from rostra.gateway.status.verdicts import OwnToken, Verdict
+from rostra.gateway.status.versions import versions_verdict
 from rostra.v1.common_pb2 import ConnectedReplica
 from rostra.views.access.callers import EVERYBODY, UNREACHABLE, Callers
 

@@ -18,9 +18,9 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.errors import Busy, PermissionDenied, RostraError
 from rostra.gateway import metrics
+from rostra.gateway.api.base.messages import Fields
 from rostra.gateway.console.differences import ROW_KEYS, difference, differs
 from rostra.gateway.console.events import COMMENT, StreamEvent, json_event
-from rostra.gateway.console.messages import Fields
 from rostra.views.access.callers import TokenPermissions
 
 log = logging.getLogger("rostra.gateway.http")

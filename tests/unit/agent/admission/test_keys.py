@@ -25,8 +25,8 @@ from rostra.common.model.admission import ClusterSecrets, fingerprint_of
 from rostra.common.model.members import Member, MemberStatus
 from rostra.config import load
 from rostra.errors import RostraError
-from rostra.gateway.console.certificates import certificates
-from rostra.gateway.console.verdicts import certificates_verdict
+from rostra.gateway.status.certificates import certificates
+from rostra.gateway.status.verdicts import certificates_verdict
 
 NAMES = CertificateNames.of("dc1", "consul")
 KEY = make_key()

@@ -16,8 +16,8 @@ from rostra.common.role_clients.agent import AgentClient
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.rpc.caller import acting_for
 from rostra.errors import BadRequest, Busy, NoLeader, NotFound, PermissionDenied
-from rostra.gateway.console.runners import agentless_verdict
-from rostra.gateway.console.verdicts import State
+from rostra.gateway.status.runners import agentless_verdict
+from rostra.gateway.status.verdicts import State
 from rostra.v1.agentless_pb2 import ReportReplicaRequest, ReportReplicaResponse
 from tests.support.virtual_time import in_virtual_time
 

@@ -11,8 +11,8 @@ from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.model.virtual_nodes import virtual_node
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.errors import Conflict, NotFound
-from rostra.gateway.console.runners import agentless_verdict
-from rostra.gateway.console.verdicts import State
+from rostra.gateway.status.runners import agentless_verdict
+from rostra.gateway.status.verdicts import State
 from rostra.v1.common_pb2 import GATEWAY_PRESENCE_MISSING
 from rostra.v1.console_pb2 import ListInstancesRequest
 from rostra.v1.maintenance_pb2 import OrderMaintenanceRequest

@@ -15,7 +15,7 @@ from rostra.common.model.access import MANAGEMENT_POLICY, AccessKind, Invitation
 from rostra.common.model.admission import node_accessor
 from rostra.common.role_clients.secrets import SecretKind, SecretsClient
 from rostra.errors import BadRequest, Conflict
-from rostra.gateway.console.backups import backups_verdict
+from rostra.gateway.status.backups import backups_verdict
 
 from ..admission.rotating import admitted, reports, world  # noqa: F401 (a fixture)
 from ..conftest import IDENTITY

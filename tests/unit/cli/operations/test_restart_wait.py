@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from rostra.cli.operations import restart_wait
 from rostra.common.model.autopilot import AutopilotConfiguration, AutopilotServer, AutopilotState
 from rostra.common.model.members import Member, MemberStatus
-from rostra.gateway.console.cluster import by_autopilot, by_gossip
+from rostra.gateway.status.cluster import by_autopilot, by_gossip
 
 STEADY_S = restart_wait.STEADY_S
 

@@ -11,7 +11,7 @@ from rostra.common.model.catalog import Node, Registration
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.members import MemberStatus
 from rostra.errors import NoLeader, Unavailable
-from rostra.gateway.console.cluster import by_autopilot, by_gossip
+from rostra.gateway.status.cluster import by_autopilot, by_gossip
 from rostra.v1 import common_pb2
 from rostra.v1 import console_pb2 as console
 

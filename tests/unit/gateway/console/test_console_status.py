@@ -19,14 +19,15 @@ from rostra.common.model.troubles import KINDS, Trouble
 from rostra.common.role_clients.console import ConsoleClient
 from rostra.common.role_clients.secrets import RecoveryMark
 from rostra.errors import Unavailable
-from rostra.gateway.console import status, verdicts
-from rostra.gateway.console.backups import backups_verdict, needs_mark
-from rostra.gateway.console.certificates import certificates
-from rostra.gateway.console.cluster import by_autopilot, by_consensus, by_gossip
+from rostra.gateway.console import status
 from rostra.gateway.console.dns import dns_service
-from rostra.gateway.console.runners import agentless_verdict
-from rostra.gateway.console.troubles import rejection_verdict
-from rostra.gateway.console.verdicts import MB, OwnToken, State, Verdict
+from rostra.gateway.status import verdicts
+from rostra.gateway.status.backups import backups_verdict, needs_mark
+from rostra.gateway.status.certificates import certificates
+from rostra.gateway.status.cluster import by_autopilot, by_consensus, by_gossip
+from rostra.gateway.status.runners import agentless_verdict
+from rostra.gateway.status.troubles import rejection_verdict
+from rostra.gateway.status.verdicts import MB, OwnToken, State, Verdict
 from rostra.v1.console_pb2 import AgentlessCounts
 from tests.support.virtual_time import in_virtual_time
 

@@ -5,6 +5,7 @@
 ``endpoint_group``      the base class for a group of endpoints
 ``upstreams``           interfaces of the services that the endpoints call
 ``commands``            endpoints that write a single command; ``rejected_writes`` has the status for a command that the catalog rejects
+``messages``            converts protobuf responses to JSON fields
 ``last_results``        serves ``?cached`` while no server responds
 ``remote_datacenters``  ``?dc=``
 """

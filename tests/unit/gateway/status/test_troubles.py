@@ -8,10 +8,9 @@ import pytest
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.processes import NodeProcess, ProcessState
 from rostra.common.model.troubles import KINDS, MAX_TAG_CHARACTERS, Trouble, trouble_tag, troubles_in
-from rostra.gateway.console import verdicts
-from rostra.gateway.console.troubles import HEALTHY_TEXTS, Observations, rejection_verdict, trouble_verdicts
-
-from .servers import with_tags
+from rostra.gateway.status import verdicts
+from rostra.gateway.status.troubles import HEALTHY_TEXTS, Observations, rejection_verdict, trouble_verdicts
+from tests.unit.gateway.console.servers import with_tags
 
 ROOT = Path(__file__).parents[4]
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.runners import RUNNER_SERVICE, is_runner, passing_runners
 from rostra.common.model.virtual_nodes import CONFIRM_ALL
-from rostra.gateway.console.verdicts import MAX_NAMES, State, Verdict, forbidden, merged
+from rostra.gateway.status.verdicts import MAX_NAMES, State, Verdict, forbidden, merged
 from rostra.v1.common_pb2 import GATEWAY_PRESENCE_MISSING, GATEWAY_PRESENCE_UNKNOWN
 from rostra.v1.console_pb2 import AgentlessCounts, CountUnrunChecksResponse
 

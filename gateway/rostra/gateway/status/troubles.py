@@ -14,7 +14,7 @@ from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.processes import NodeProcess
 from rostra.common.model.troubles import KINDS, LOST_CLUSTER, NO_SERVER, Trouble, TroubleKind, troubles_in
 from rostra.common.text.durations import parse_duration
-from rostra.gateway.console.verdicts import MAX_NAMES, State, Verdict, merged, sentences_of
+from rostra.gateway.status.verdicts import MAX_NAMES, State, Verdict, merged, sentences_of
 
 HEALTHY_TEXTS: Final = {
     "sync": "This node has no uncommitted changes, and its copy of the catalog is up to date.",

@@ -5,7 +5,7 @@ from typing import Final
 
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.telemetry.certificate_tags import FOR_CONSENSUS, RENEWS_TAG, expiring_certificates
-from rostra.gateway.console.messages import Fields
+from rostra.gateway.api.base.messages import Fields
 
 MAX_ROWS: Final = 10
 """Maximum number of listed nodes. A cluster's certificates are often issued on the same day, so those of all nodes may expire together."""

@@ -3,11 +3,10 @@
 import pytest
 
 from rostra.common.model.members import MemberStatus
-from rostra.gateway.console.versions import versions_verdict
+from rostra.gateway.status.versions import versions_verdict
 from rostra.v1.common_pb2 import ConnectedReplica
 from rostra.version import VERSION
-
-from .servers import with_tags
+from tests.unit.gateway.console.servers import with_tags
 
 
 def test_old_servers_clients_and_replicas_are_named_with_their_versions():

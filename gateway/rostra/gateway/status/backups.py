@@ -15,7 +15,7 @@ from rostra.common.model.admission import epoch_of
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.role_clients.secrets import RecoveryMark
 from rostra.common.text.durations import format_duration
-from rostra.gateway.console.verdicts import MAX_NAMES, State, Verdict, merged, query_failed
+from rostra.gateway.status.verdicts import MAX_NAMES, State, Verdict, merged, query_failed
 
 GRACE_S: Final = 60
 """A backup is overdue after two intervals plus this time, which allows for clock skew."""

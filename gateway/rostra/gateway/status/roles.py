@@ -13,7 +13,7 @@ from rostra.common.model.admission import ADMISSION_HOST_TAG
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.processes import NODE_ROLES, ProcessState, RoleProcess, down_roles, role_state, roles_in
 from rostra.common.model.servers import SERVER_HOST_TAG, host_in
-from rostra.gateway.console.messages import Fields
+from rostra.gateway.api.base.messages import Fields
 
 ABSENT: Final = "absent"
 """The state of a role that the server does not run."""

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 from rostra.common.model.processes import RoleProcess
 from rostra.common.rpc.caller import TOKEN
 from rostra.errors import PermissionDenied, RostraError
-from rostra.gateway.console.roles import NoReport, Report
+from rostra.gateway.status.roles import NoReport, Report
 
 FIRST_WAIT_S: Final = 0.1
 """How long a request waits for a server that was not queried recently."""

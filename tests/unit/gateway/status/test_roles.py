@@ -8,8 +8,8 @@ from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.processes import ProcessState, RoleProcess
 from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.errors import PermissionDenied
-from rostra.gateway.console.role_reports import RoleReports
-from rostra.gateway.console.roles import NoReport, with_roles
+from rostra.gateway.status.role_reports import RoleReports
+from rostra.gateway.status.roles import NoReport, with_roles
 from tests.support.virtual_time import in_virtual_time
 
 

@@ -4,8 +4,8 @@ from collections.abc import Iterable
 
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.servers import is_rostra_agent
-from rostra.gateway.console.troubles import some_names
-from rostra.gateway.console.verdicts import State, Verdict
+from rostra.gateway.status.troubles import some_names
+from rostra.gateway.status.verdicts import State, Verdict
 from rostra.v1.common_pb2 import ConnectedReplica
 from rostra.version import TOO_OLD, is_too_old
 

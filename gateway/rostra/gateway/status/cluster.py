@@ -15,7 +15,7 @@ from rostra.common.model.election import Election, Voter
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.servers import DEV_JOIN_TAG, are_on_etcd, server_address
 from rostra.common.text.durations import format_duration
-from rostra.gateway.console.messages import Fields
+from rostra.gateway.api.base.messages import Fields
 
 _GOSSIP_REASONS: Final[Mapping[str, str]] = {
     "failed": "gossip reports it as failed",

@@ -8,7 +8,7 @@ from typing import Final
 
 from rostra.common.model.catalog import OUTDATED_CHECK, SERF_HEALTH, UNCHECKED_OUTPUT, Check, HealthStatus, Service
 from rostra.common.model.processes import LOST_LOCAL, misses_local
-from rostra.gateway.console.verdicts import State, Verdict
+from rostra.gateway.status.verdicts import State, Verdict
 
 FAILED: Final = Verdict(
     State.CRITICAL,

@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from rostra.common.model.processes import NodeProcess
-from rostra.gateway.console.verdicts import Verdict, disk_verdict, merged, query_failed
+from rostra.gateway.status.verdicts import Verdict, disk_verdict, merged, query_failed
 
 
 def disks_verdict(local_disk: Mapping[str, Any] | None, processes: Sequence[NodeProcess]) -> Verdict:

@@ -17,7 +17,7 @@ from rostra.common.access.permissions import Permissions
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.processes import LOST_LOCAL, NodeProcess, ProcessState
 from rostra.errors import FOR_CLIENTS
-from rostra.gateway.console.messages import Fields
+from rostra.gateway.api.base.messages import Fields
 
 MB: Final = 1_000_000
 DISK_CRITICAL_BYTES: Final = 100 * MB

@@ -3,7 +3,7 @@
 import pytest
 
 from rostra.common.model.catalog import UNCHECKED_OUTPUT, Check, HealthStatus, Service
-from rostra.gateway.console.own_node import FAILED, MISSING_LOCAL, OUTDATED, own_node_verdicts
+from rostra.gateway.status.own_node import FAILED, MISSING_LOCAL, OUTDATED, own_node_verdicts
 
 ALIVE = Check("n1", "serfHealth", "", HealthStatus.PASSING)
 RESULT = Check("n1", "web", "", HealthStatus.CRITICAL, type="tcp")
