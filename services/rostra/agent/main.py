@@ -81,6 +81,7 @@ lazy from rostra.agent.layout.identity import NodeIdentity
 lazy from rostra.agent.replica.directory import temporary_directory
 lazy from rostra.agent.sandbox import report_sandbox
 lazy from rostra.agent.syslog import add_syslog
+lazy from rostra.common.listener.failed_handshakes import logging_failed_handshakes
 lazy from rostra.config.help import help_text
 
 log = logging.getLogger("rostra.agent")
@@ -163,6 +164,9 @@ class _Agent:
         _configure_logs(self._loaded.settings.logs)
 
     async def run(self, files: ExitStack) -> int:
+        settings = self._loaded.settings
+        if settings.keeps_certificates or settings.tls.grpc.is_on or settings.tls.internal_rpc.has_authority:
+            files.enter_context(logging_failed_handshakes())
         directory = await self._open_directory(files)
         context = await self._identify(directory)
         built = compose(context)

@@ -17,7 +17,7 @@ _hidden: Final[dict[str, str]] = {}
 def set_own_variable(name: str, value: str, *, overrides: bool = False) -> None:
     """Sets a variable for this process only. The operator's value takes precedence, unless ``overrides`` is set."""
     if overrides or name not in os.environ:
-        _originals.setdefault((name, value), os.environ.get(name))
+        _originals.setdefault((name, value), initial_environment().get(name))
         os.environ[name] = value
 
 

@@ -11,6 +11,7 @@
 ``write_queue``         refuses client writes that exceed the capacity of the cluster
 ``traced_calls``        reads ``x-request-id`` and ``traceparent`` from a call, and returns the ID in its response
 ``forward``             serves methods of roles in other processes
+``failed_handshakes``   logs connections that a port refuses during the TLS handshake
 ``refused_peers``       logs peers that connect to the server port without speaking gRPC
 ``closed_connections``  finds the connections that a gRPC server has closed
 ``reflection``          describes the services of a listener
