@@ -115,7 +115,7 @@ def the_cluster_becomes_secure(machines):
     first.type(command("snapshot save"))
     for server in servers:
         server.type("docker compose down")
-    first.type(command("rostra init"))
+    first.type(command("rostra node key"))
     for machine in machines[1:]:
         shutil.copytree(first.clone / "secrets", machine.clone / "secrets")
     for server in servers:

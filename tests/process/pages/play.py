@@ -108,8 +108,9 @@ class Player:
                 for machine in step.machines:
                     self._run(step.text, machine, expected)
             case "run each":
-                for line in step.text.splitlines():
-                    self._run(line, step.machines[0], "")
+                for machine in step.machines:
+                    for line in step.text.splitlines():
+                        self._run(line, machine, "")
             case "try" | "try until":
                 for machine in step.machines:
                     self._try(step, machine, expected, time.monotonic() + SOON_S * (step.kind == "try until"))
