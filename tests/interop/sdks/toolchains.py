@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.interop.clients.libraries import LIBRARIES
+from tests.process.pages.launch import ROOT, play
 from tests.support.pressure import stretched
 from tests.support.proxies import with_proxies
 
@@ -56,6 +57,19 @@ def maven_project(project, *options):
 def java(*arguments):
     """Returns the command line of a JVM."""
     return [tool("java"), *SMALL_JVM, *map(str, arguments)]
+
+
+def play_with_examples(page, tmp_path, names, variables=None):
+    """Plays a page that builds examples/spring, in a copy of the examples with these names."""
+    # The page has no network. An earlier build downloads the libraries, and the page then builds from clean sources.
+    libraries = maven_project(ROOT / "examples" / "spring", "-Dmaven.repo.local=libraries") / "libraries"
+    for name in names:
+        shutil.copytree(ROOT / "examples" / name, tmp_path / "examples" / name, ignore=shutil.ignore_patterns("target"))
+    for_java = {"MAVEN_OPTS": f"-Duser.home={Path.home()} -Dmaven.repo.local={libraries}", "JAVA_TOOL_OPTIONS": " ".join(SMALL_JVM)}
+    try:
+        play(page, tmp_path, examples=tmp_path / "examples", variables=for_java | (variables or {}))
+    except pytest.skip.Exception as reason:
+        pytest.fail(str(reason))
 
 
 def _fingerprint(sources, commands):

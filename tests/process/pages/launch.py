@@ -20,7 +20,7 @@ PLAYERS = {"hosts.md": "hosts_scene", "datacenters.md": "datacenters_scene", "jo
 """By page, the module that plays it on a special network, or then goes on with its cluster."""
 NAMESPACE = ("unshare", "--user", "--map-root-user", "--net", "--uts", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")
 LIMIT_S = 600
-PLAYED_ELSEWHERE = ("from-consul.md", "spring.md")
+PLAYED_ELSEWHERE = ("from-consul.md", "spring.md", "application.md")
 """By tests/interop/migration, under Vault and Nomad, and by tests/interop/sdks, which has Maven."""
 
 
@@ -36,7 +36,7 @@ def play(page, tmp_path, *, examples=ROOT / "examples", variables=None):
     work.mkdir()
     (work / ".venv").symlink_to(sys.prefix)
     (work / "examples").symlink_to(examples)
-    for name in ("proto", "docs"):
+    for name in ("proto", "docs", "deploy"):
         (work / name).symlink_to(ROOT / name)
     environment = Program([]).environment_in(tmp_path) | (variables or {})
     environment["PATH"] = os.pathsep.join([str(Path(sys.executable).parent), environment["PATH"], "/usr/sbin", "/sbin", str(BINARIES)])

@@ -12,6 +12,7 @@
     <!-- lose on MACHINE -->      no block: kill -9 for all that runs there, and an empty /var/lib/rostra
     <!-- needs: PROGRAM -->       no block: what the page needs on PATH beside rostra
     <!-- scene: TITLE -->         no block: the steps under ``## TITLE`` in scenes/parts/PAGE, which stage or check what no reader types
+    <!-- follow: PAGE#TITLE -->   no block: the steps under ``## TITLE`` of another page, without its scenes
     <!-- only shown: REASON -->   a block that cannot be run here
 
 ``on MACHINE``, or ``on MACHINE, MACHINE``, after the first words says on which machines of several, one after the other. With ``stop``
@@ -24,7 +25,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 WITH_BLOCK = ("run", "run each", "try", "try until", "expect", "file", "only shown")
-WITHOUT_BLOCK = ("stop", "kill", "lose", "needs", "scene")
+WITHOUT_BLOCK = ("stop", "kill", "lose", "needs", "scene", "follow")
 KINDS = "|".join(sorted(WITH_BLOCK + WITHOUT_BLOCK, key=len, reverse=True))
 MARK = re.compile(rf"^<!-- (?P<kind>{KINDS})(?: on (?P<machines>[\w-]+(?:, [\w-]+)*))?(?:: (?P<name>.+))? -->$")
 FENCE = re.compile(r"^(?P<fence>```+)(?P<language>\w*)\s*$")
@@ -53,7 +54,7 @@ class Block:
 
 
 def steps(page: Path, parts: Sequence[Path] = (PARTS,)) -> Iterator[Step]:
-    """What the marks say, in order. A scene comes from the first directory of ``parts`` that has it."""
+    """What the marks say, in order. A scene comes from the first directory of ``parts`` that has it; without any, it is left out."""
     for item in _items(page):
         if isinstance(item, Block):
             if item.mark is not None and item.mark["kind"] != "only shown":
@@ -61,19 +62,23 @@ def steps(page: Path, parts: Sequence[Path] = (PARTS,)) -> Iterator[Step]:
         else:
             line, mark = item
             if mark["kind"] == "scene":
-                yield from (replace(step, line=line) for step in _part([directory / page.name for directory in parts], mark["name"]))
+                found = _part([directory / page.name for directory in parts], mark["name"], parts) if parts else []
+                yield from (replace(step, line=line) for step in found)
+            elif mark["kind"] == "follow":
+                other, _, title = mark["name"].partition("#")
+                yield from (replace(step, line=line) for step in _part([page.parent / other], title, ()))
             else:
                 yield _step(mark, line, "")
 
 
-def _part(files: Sequence[Path], title: str) -> list[Step]:
+def _part(files: Sequence[Path], title: str, parts: Sequence[Path]) -> list[Step]:
     """The steps of one section. Raises ``ValueError`` if it is missing or has none."""
     for file in filter(Path.exists, files):
         lines = file.read_text().splitlines()
         if f"## {title}" in lines:
             start = lines.index(f"## {title}") + 1
             end = next((number for number, line in enumerate(lines, 1) if number > start and line.startswith("## ")), len(lines) + 1)
-            if found := [step for step in steps(file) if start < step.line < end]:
+            if found := [step for step in steps(file, parts) if start < step.line < end]:
                 return found
     raise ValueError(f"{files[0]}: {title} has no steps")
 

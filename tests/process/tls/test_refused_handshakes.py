@@ -1,4 +1,4 @@
-"""A gRPC port logs why it has refused a TLS handshake. The reasons come from the trace of the installed gRPC, so the handshakes are real."""
+"""A gRPC port logs why it has refused a TLS handshake. The reasons come from the installed gRPC, so the handshakes are real."""
 
 import re
 import socket
