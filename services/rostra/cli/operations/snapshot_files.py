@@ -26,7 +26,7 @@ def add_key_flag(parser: Parser) -> None:
 
 
 @contextmanager
-def snapshot_file(path: str, doing: str, key_file: str = "") -> Generator[Source]:
+def snapshot_file(path: str, doing: str, key_file: str = "", *, shows_progress: bool = True) -> Generator[Source]:
     """Opens a backup as ``open_backup`` does, or standard input for ``-``. Shows a progress bar labelled ``doing``."""
     keys = BackupKeys(key_file)
     with nullcontext(_standard_input(path)) if path in STANDARD_INPUT else open_stored(path, keys) as stored:
@@ -36,7 +36,7 @@ def snapshot_file(path: str, doing: str, key_file: str = "") -> Generator[Source
             print_error(f"The newest backup is {stored.name}")
 
         def parts() -> Generator[bytes]:
-            with Progress(doing, stored.size) as progress:
+            with Progress(doing, stored.size, is_shown=shows_progress) as progress:
                 for part in stored.parts:
                     progress.advance(len(part))
                     yield part

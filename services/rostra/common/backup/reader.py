@@ -61,12 +61,16 @@ class SnapshotReader:
 
     ``findings`` lists the first ``MAX_LISTED`` records that are skipped or changed, and ``unlisted`` counts the others. ``record_size`` is
     the encoded size of the record that was yielded last. ``meta`` and ``summary`` are set at the end of the file.
+
+    With ``only_keys``, it yields the keys without their locks, and nothing else. It then needs constant memory, because it does not have to
+    remember the nodes, services and sessions that later records refer to.
     """
 
     meta: Meta
     summary: Summary
 
-    def __init__(self) -> None:
+    def __init__(self, *, only_keys: bool = False) -> None:
+        self._only_keys = only_keys
         self.findings: list[Finding] = []
         self.unlisted = 0
         self.record_size = 0
@@ -150,6 +154,8 @@ class SnapshotReader:
                 if isinstance(each, Finding):
                     self.report(each)
                     yield None
+                elif self._only_keys:
+                    yield self._if_valid(replace(each, session=""), size) if isinstance(each, KeyValue) else None
                 else:
                     yield self._if_valid(each, size // len(content) if type(each) is CoordinateUpdate else size)
 
@@ -180,7 +186,7 @@ class SnapshotReader:
             return None
         return self._accept(record, size)
 
-    def _rostra_records(self, piece: bytes) -> Iterator[Record | KeyRun]:
+    def _rostra_records(self, piece: bytes) -> Iterator[Record | KeyRun | None]:
         """Yields the records of rostra's own format. rostra writes only records that it can restore, so an invalid one means a corrupt
         file."""
         self._frames.feed(piece)
@@ -201,12 +207,16 @@ class SnapshotReader:
         run = KeyRun(keys, [LENGTH.size + len(data) for data in frames])
         return run if self._accept_keys(run) else None
 
-    def _rostra_record(self, data: bytes) -> Record:
+    def _rostra_record(self, data: bytes) -> Record | None:
         frame = decode_frame(data)
         kind = frame.WhichOneof("content")
         if kind is None or kind not in FRAME_KINDS[self._kind_position :]:
             raise Conflict(f"the catalog's snapshot contains an unexpected frame: {kind or 'unknown type'}")
         self._kind_position = FRAME_KINDS.index(kind)
+        if self._only_keys:
+            if kind != "key":
+                return None
+            frame.key.session = ""
         record = from_frame(frame, kind)
         if len(data) <= SMALL_FRAME_BYTES:
             self._validator.reuse_frame(record, frame)
