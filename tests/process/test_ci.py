@@ -65,7 +65,7 @@ class Project:
 
 
 TIERS = {
-    "quick": {"unit/test_a.py": PASSES, "smoke/test_b.py": PASSES},
+    "quick": {"unit/test_a.py": PASSES, "smoke/test_b.py": PASSES, "unit/test_d.py": PROPERTY},
     "ci": {"unit/test_c.py": MARKED, "unit/test_d.py": PROPERTY, "simulation/test_e.py": PASSES, "process/test_f.py": MARKED},
     "full": {"process/test_g.py": PASSES, "new/test_h.py": PASSES},
 }
@@ -77,6 +77,26 @@ def test_the_directory_or_a_marker_decides_the_tier(tmp_path, arguments, tiers):
     project = Project(tmp_path, TIERS["quick"] | TIERS["ci"] | TIERS["full"])
     listed = project.run(PYTEST, "-q", "--collect-only", *arguments.split()).stdout
     assert set(re.findall(r"tests/(.*)::test_it", listed)) == {name for tier in tiers for name in TIERS[tier]}
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(("arguments", "counts"), [("", "15 15"), ("-m ci", "100 40")])
+def test_a_property_test_draws_few_examples_only_in_the_quick_tier(tmp_path, arguments, counts):
+    counting = """\
+from hypothesis import given, settings, strategies
+from tests.support.tiers import examples
+default, own = [], []
+@given(strategies.integers())
+def test_default(value):
+    default.append(value)
+@settings(max_examples=examples(40))
+@given(strategies.integers())
+def test_own(value):
+    own.append(value)
+def teardown_module():
+    print("drawn:", len(default), len(own))
+"""
+    assert f"drawn: {counts}\n" in Project(tmp_path, {"unit/test_a.py": counting}).run(PYTEST, "-s", *arguments.split()).stdout
 
 
 def test_a_unit_test_cannot_leave_ci(tmp_path):

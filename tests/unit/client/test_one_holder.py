@@ -16,6 +16,7 @@ from rostra.client import Client, ClientError, LockLost, sync
 from rostra.client.connection import Connection
 from tests.support import virtual_time
 from tests.support.sizes import sized
+from tests.support.tiers import examples
 
 from .virtual_agent import OUTAGES, Outage, VirtualAgent, VirtualConnection
 
@@ -82,7 +83,7 @@ async def survives(kind, ttl, outage, away_s, *, leaves, phase=1.0, **options):
     return is_kept
 
 
-@settings(max_examples=sized(25, full=1000), deadline=None)
+@settings(max_examples=examples(sized(25, full=1000)), deadline=None)
 @given(
     kind=st.sampled_from(["lock", "election"]),
     ttl=st.floats(10, 120) | st.floats(10, 86_400),

@@ -19,6 +19,7 @@ from rostra.common.model.catalog import SERF_HEALTH, HealthStatus, RestorePart
 from rostra.common.model.keys import Transaction
 from rostra.common.model.topics import NODES, SERVICES, Topic, TopicKind
 from rostra.errors import Conflict
+from tests.support.tiers import examples
 
 from ..core.strategies import COMMANDS, REQUESTS, TOPICS
 from ..helpers import ID_1, ID_2, Book, alive, check, content, load, op, registration, save, service
@@ -41,7 +42,7 @@ def _plain(record: Any) -> Any:
 
 @pytest.mark.small_tables
 @given(REQUESTS, REQUESTS, st.lists(COMMANDS, max_size=6), st.data())
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=examples(100), deadline=None)
 def test_a_restore_brings_back_everything_and_no_index_goes_back(
     old: Sequence[Any], new: Sequence[Any], meanwhile: Sequence[Any], data: st.DataObject
 ) -> None:

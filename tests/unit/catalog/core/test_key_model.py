@@ -16,6 +16,7 @@ from rostra.common.model.keys import KeyOperation, KeyValue, KeyVerb, Transactio
 from rostra.common.model.sessions import CreateSession, DestroySession
 from rostra.common.model.topics import key_topic, keys_topic
 from rostra.errors import RostraError
+from tests.support.tiers import examples
 
 from ..helpers import ID_1, ID_2, Book, content, load, op, save, session
 
@@ -114,7 +115,7 @@ COMMANDS = st.one_of(
 @pytest.mark.small_tables
 @pytest.mark.parametrize("limit", [deletions.MAX_DELETIONS, 2])
 @given(commands=st.lists(st.tuples(COMMANDS, st.booleans()), max_size=30))
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=examples(150), deadline=None)
 def test_the_keys_are_those_of_a_dictionary_on_every_catalog(limit: int, commands: list[tuple[Any, bool]]) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(deletions.Deletions.__init__, "__kwdefaults__", {"limit": limit})

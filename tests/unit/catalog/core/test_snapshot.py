@@ -17,6 +17,7 @@ from rostra.common.model.catalog import Check, Deregistration, HealthStatus
 from rostra.common.model.keys import Transaction
 from rostra.common.model.topics import NODES, Topic, TopicKind, Value
 from rostra.errors import Conflict
+from tests.support.tiers import examples
 
 from ..helpers import Book, check, content, load, op, registration, save, service
 from .old_snapshots import as_old_snapshot
@@ -30,7 +31,7 @@ pytestmark = pytest.mark.ci
 
 @pytest.mark.small_tables
 @given(REQUESTS, st.data())
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=examples(150), deadline=None)
 def test_a_catalog_that_went_through_a_snapshot_ends_with_the_same_bytes(requests: list[Any], data: st.DataObject) -> None:
     straight, restored = Book(), Book()
     snapshot_at = data.draw(st.integers(0, len(requests)))
@@ -46,7 +47,7 @@ def test_a_catalog_that_went_through_a_snapshot_ends_with_the_same_bytes(request
 
 @pytest.mark.small_tables
 @given(REQUESTS)
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=examples(150), deadline=None)
 def test_following_what_is_touched_gives_every_topic_as_it_is(requests: list[Any]) -> None:
     book = Book()
     followed: dict[Topic, dict[str, Value]] = {topic: {} for topic in TOPICS}
@@ -70,7 +71,7 @@ def test_following_what_is_touched_gives_every_topic_as_it_is(requests: list[Any
 
 @pytest.mark.small_tables
 @given(REQUESTS)
-@settings(max_examples=50, deadline=None)
+@settings(max_examples=examples(50), deadline=None)
 def test_apply_is_total_whatever_comes_and_indexes_only_grow(requests: list[Any]) -> None:
     book = Book()
     last = dict.fromkeys(TOPICS, 0)

@@ -19,6 +19,7 @@ from rostra.common.model.catalog import SERF_HEALTH, Check, Deregistration, Heal
 from rostra.common.model.changes import CommandGroup
 from rostra.common.model.sessions import DestroySession
 from rostra.v1.console_pb2 import GetServiceHistoryRequest, ListChangesRequest, ListChangesResponse
+from tests.support.tiers import examples
 
 from ..backup.restoring import restore
 from ..core.strategies import REQUESTS
@@ -273,7 +274,7 @@ def test_a_long_history_keeps_the_worst_and_the_last_of_each_part() -> None:
 
 @pytest.mark.small_tables
 @given(REQUESTS)
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=examples(300), deadline=None)
 def test_the_history_is_what_was_so_at_each_time(requests: list[Any]) -> None:
     book, seen = Book(), list[tuple[int, dict[str, dict[str, int]]]]()
     for number, (command, request_id) in enumerate(requests, 1):

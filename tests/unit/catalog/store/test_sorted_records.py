@@ -11,6 +11,7 @@ from rostra.catalog.driver.discarded import Discarded
 from rostra.catalog.store import sorted_records
 from rostra.catalog.store.deletions import Deletion
 from rostra.catalog.store.sorted_records import SortedRecords, end_of_prefix
+from tests.support.tiers import examples
 
 pytestmark = pytest.mark.ci
 
@@ -81,7 +82,7 @@ def test_it_holds_what_a_dictionary_holds(seed) -> None:
 
 
 @given(KEYS, KEYS)
-@settings(max_examples=200)
+@settings(max_examples=examples(200))
 def test_the_end_of_a_prefix_is_behind_all_its_keys_and_before_all_others(prefix, key) -> None:
     end = end_of_prefix(prefix)
     assert key.startswith(prefix) == (prefix <= key and (end is None or key < end))

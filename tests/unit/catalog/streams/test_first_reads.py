@@ -58,6 +58,7 @@ def without_serial(response: bytes) -> bytes:
 
 @pytest.mark.small_tables
 @pytest.mark.parametrize("location", LOCATIONS)
+@pytest.mark.ci
 @settings(max_examples=sized(20, full=500))
 @given(st.lists(registrations(), min_size=3, max_size=8), st.lists(st.tuples(CHANGES, QUESTIONS, READS), min_size=3, max_size=6))
 def test_answers_with_and_without_a_view_are_the_same(location: str, stored: list[Registration], steps: list[tuple]) -> None:

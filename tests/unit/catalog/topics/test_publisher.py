@@ -23,6 +23,7 @@ from rostra.common.model.catalog import Node
 from rostra.common.model.consistency import Contact
 from rostra.common.model.topics import NODES, Entry, Topic, TopicKind
 from rostra.errors import Busy, RostraError, Unsupported
+from tests.support.tiers import examples
 
 
 def entry(name: str, index: int, *, gone: bool = False) -> Entry:
@@ -324,7 +325,7 @@ STEPS = st.lists(
 
 @pytest.mark.small_tables
 @given(STEPS, st.integers(1, 4), st.randoms(use_true_random=False))
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=examples(300), deadline=None)
 def test_a_topic_never_lies_and_a_barrier_never_comes_early(steps: Sequence[tuple[str, str]], ring: int, rng: random.Random) -> None:
     """However writes, turns and reconnections interleave."""
     topic, watcher = publisher("a", ring_deltas=ring), Watcher()

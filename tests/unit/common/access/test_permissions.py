@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from rostra.common.access import Caller, Level, Permissions, Policy, Resource, Rule, read_rules
 from rostra.common.access.permissions import MAX_RULES
 from rostra.errors import BadRequest
+from tests.support.tiers import examples
 
 DENY, READ, LIST, WRITE = Level
 
@@ -168,7 +169,7 @@ def reference(policies: list[Policy], default: Level, name: str, *, intentions: 
     return READ if intentions and not explicit and level is WRITE else level
 
 
-@settings(max_examples=500)
+@settings(max_examples=examples(500))
 @given(POLICIES, st.sampled_from((DENY, WRITE)), st.lists(NAMES, min_size=20, max_size=20))
 def test_ten_thousand_random_checks_are_decided_as_the_reference_does(policies: list[Policy], default: Level, names: list[str]) -> None:
     granted = Permissions(policies, datacenter="dc1", default=default)
@@ -179,7 +180,7 @@ def test_ten_thousand_random_checks_are_decided_as_the_reference_does(policies: 
         assert granted[Resource.INTENTION].decide(name).level is reference(policies, default, name, intentions=True)
 
 
-@settings(max_examples=200)
+@settings(max_examples=examples(200))
 @given(POLICIES, POLICIES, st.sampled_from((DENY, WRITE)))
 def test_digests_differ_if_and_only_if_a_decision_does(some: list[Policy], others: list[Policy], default: Level) -> None:
     """A decision can change only at the name of a rule, right after it, or after all names that begin with it."""

@@ -12,6 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from rostra.common.backup.archive import MEMBER_BYTES, ArchiveReader, ArchiveWriter, BadSnapshot, Meta, RecordStats, Summary
+from tests.support.tiers import examples
 
 META = Meta(id="2-12-1", cluster="c", datacenter="dc1", index=12, term=2, time="2026-01-01T00:00:00Z", software="rostra")
 
@@ -30,7 +31,7 @@ def read(data: bytes, step: int = 1000) -> bytes:
 
 
 @given(st.binary(max_size=3000), st.integers(1, 5000), st.integers(1, 5000))
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=examples(60), deadline=None)
 def test_what_was_written_is_read_whatever_the_pieces(state: bytes, written: int, taken: int) -> None:
     assert read(write(state, written), taken) == state
 
@@ -104,7 +105,7 @@ def test_what_is_wrong_with_a_file_is_named(data: bytes, says: str) -> None:
 
 
 @given(st.data())
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=examples(150), deadline=None)
 def test_no_damage_goes_unseen(data: st.DataObject) -> None:
     whole = write(random.Random(2).randbytes(2000))
     at = data.draw(st.integers(0, len(whole) - 1))

@@ -22,6 +22,7 @@ from rostra.dns.role import DnsRole
 from rostra.errors import BadRequest, NoPath, PermissionDenied
 from rostra.v1 import dns_pb2_grpc
 from rostra.views.reader import Reading
+from tests.support.tiers import examples
 
 from ..support import CRITICAL, PASSING, WARNING, Asker, Catalog, make_instance
 
@@ -198,7 +199,7 @@ def ports(asker: Asker, catalog: Catalog, qtype: str) -> set[int]:
 
 
 @given(INSTANCES, st.booleans())
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(200), deadline=None)
 async def test_dns_answers_with_the_instances_that_are_explained_as_answered(parts: Sequence[tuple], only_passing: bool) -> None:
     catalog = Catalog()
     for port, (status, own, node, weight) in enumerate(parts, start=1):

@@ -14,6 +14,7 @@ from hypothesis import strategies as st
 from rostra.dns.core.core import Core
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.wire import Transport
+from tests.support.tiers import examples
 
 from ..support import CRITICAL, Asker, Catalog, is_truncated, lines, make_instance
 
@@ -57,13 +58,13 @@ def check_answer(message: bytes, transport: Transport, core: Core) -> None:
 
 
 @given(st.binary(max_size=300), st.sampled_from(Transport))
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(200), deadline=None)
 def test_any_bytes_give_a_valid_answer_or_none(message: bytes, transport: Transport) -> None:
     check_answer(message, transport, Core(DnsSettings(edns_size_max=4096), random.Random(1)))
 
 
 @given(st.binary(min_size=2, max_size=2), NAMES, TYPES, st.sampled_from([1, 3, 255]), st.binary(max_size=12), st.sampled_from(Transport))
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(200), deadline=None)
 def test_any_question_gives_a_valid_answer(
     identity: bytes, name: bytes, qtype: int, qclass: int, rest: bytes, transport: Transport
 ) -> None:
@@ -103,7 +104,7 @@ def test_questions_with_bytes_changed_cut_and_added_give_valid_answers_or_none()
     st.booleans(),
 )
 @example("web", "SRV", 4106, 0, True)
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=examples(60), deadline=None)
 def test_whatever_is_asked_fits_what_the_asker_allowed_or_carries_tc(name: str, qtype: str, size: int, limit: int, plain: bool) -> None:
     """And what is given is what exists, each record once, also when names are not compressed."""
     asker = Asker(CATALOG, DnsSettings(udp_answer_limit=limit, disable_compression=plain), seed=size)

@@ -95,11 +95,17 @@ def test_a_strange_header_is_refused(header: bytes) -> None:
         key_id_of("a" * (MAX_LENGTH + 1))
 
 
+@pytest.mark.parametrize("number", [b"1e999", b"-1e999", b"Infinity", b"NaN"])
+def test_a_claim_that_is_not_finite_is_refused(number):
+    with pytest.raises(PermissionDenied, match="not a JSON object"):
+        read(jwt.PyJWS().encode(b'{"user": %s}' % number, jwt.Key.load(CURVE, "ES256"), "ES256"))
+
+
 @given(
     st.dictionaries(
         st.sampled_from(["exp", "nbf", "iat", "iss", "aud", "user"]),
         st.recursive(
-            st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False) | st.text(),
+            st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False, allow_infinity=False) | st.text(),
             lambda inner: st.lists(inner) | st.dictionaries(st.text(), inner),
             max_leaves=5,
         ),
