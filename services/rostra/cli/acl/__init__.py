@@ -6,4 +6,5 @@
 ``common_commands``  the commands that are the same for every kind of object
 ``browser_login``    waits for the response of a single sign-on provider
 ``programs``         the applications that ``rostra grant -program`` supports
+``granted_file``     the file that ``rostra grant`` writes
 """

@@ -1,17 +1,16 @@
 """``rostra grant``: creates a token for a user or an application, and writes it to a file with the agent's address and the CA certificate.
 For an application (``-program``), a ``Recipe`` supplies its ACL rules and the lines for its configuration file."""
 
-import hashlib
 import json
 import os
 import re
-import shlex
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from ipaddress import ip_address
-from typing import Final, NamedTuple
+from typing import Final
 
+from rostra.cli.acl.granted_file import CA_DIRECTORY, Endpoint, script
 from rostra.cli.acl.objects import POLICIES, TOKENS, AccessObjects, Object
 from rostra.cli.acl.programs import FLAGS, LOCAL_AGENT, PLACEHOLDER, PROGRAMS, Recipe, listing, recipe_of
 from rostra.cli.files import FOR_OWNER, text_of, write_new
@@ -33,8 +32,6 @@ session_prefix "" { policy = "read" }
 query_prefix "" { policy = "read" }
 """
 """The rules of the default read-only policy. They exclude the keyring, tokens, keys and events, which may contain secrets."""
-CA_DIRECTORY: Final = ".config/rostra"
-"""Where the generated script stores the CA certificate, relative to the user's home directory."""
 HTTPS_PORT: Final = 8501
 NOT_SERVED: Final = 501
 PROBE_TIMEOUT_S: Final = 3.0
@@ -45,18 +42,6 @@ No agent was found that serves HTTPS to other machines. Add these flags to the s
 
 If another agent or port serves it, specify it with -addr. To run commands on a cluster node, use -addr http://127.0.0.1:8500."""
 _CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----")
-
-
-class Endpoint(NamedTuple):
-    """The settings with which a user connects to an agent."""
-
-    url: str
-    ca_certificates: str = ""
-    """The CA certificates in PEM."""
-    server_name: str = ""
-    """The TLS server name to expect. Empty if the certificate is valid for the host in ``url``."""
-    console: str = "not checked"
-    """The URL of the web console, or the reason why there is none."""
 
 
 def run(arguments: Sequence[str]) -> None:
@@ -195,7 +180,7 @@ def _issue(api: Api, token_request: Object, name: str, endpoint: Endpoint, path:
     token = tokens.create(token_request)
     undo = f"rostra acl token delete -id {token['AccessorID']}"
     try:
-        write_new(path, _script(name, endpoint, token["SecretID"], undo).encode(), FOR_OWNER)
+        write_new(path, script(name, endpoint, token["SecretID"], undo).encode(), FOR_OWNER)
     except RostraError:
         tokens.delete(token["AccessorID"])
         raise
@@ -337,31 +322,6 @@ def _probe(endpoint: Endpoint, server_names: Sequence[str]) -> Endpoint:
     finally:
         os.unlink(file.name)
     raise Unavailable(str(failures[0]).partition("; ")[0])
-
-
-def _script(name: str, endpoint: Endpoint, secret: str, undo: str) -> str:
-    """Returns the content of NAME.env, a script for any POSIX shell.
-
-    Clients read CA certificates only from a file, so the script writes one. It unsets the variables that would override its own.
-    """
-    lines = [
-        f"# Access to a rostra cluster for {name}. This file is a secret. Load it with: . FILE",
-        f"# Console: {endpoint.console}",
-        f"# To undo: {undo}",
-        "unset CONSUL_HTTP_TOKEN_FILE CONSUL_HTTP_SSL CONSUL_HTTP_SSL_VERIFY CONSUL_CACERT CONSUL_CAPATH CONSUL_TLS_SERVER_NAME",
-        f"export CONSUL_HTTP_ADDR={shlex.quote(endpoint.url)}",
-        f"export CONSUL_HTTP_TOKEN={shlex.quote(secret)}",
-    ]
-    if endpoint.server_name:
-        lines.append(f"export CONSUL_TLS_SERVER_NAME={shlex.quote(endpoint.server_name)}")
-    if endpoint.ca_certificates:
-        lines += [
-            f'export CONSUL_CACERT="$HOME/{CA_DIRECTORY}/'
-            f'authority-{hashlib.sha256(endpoint.ca_certificates.encode()).hexdigest()[:16]}.pem"',
-            f'mkdir -p "$HOME/{CA_DIRECTORY}" && cat > "$CONSUL_CACERT.$$" <<\'END\' && mv -f "$CONSUL_CACERT.$$" "$CONSUL_CACERT"',
-            f"{endpoint.ca_certificates}END",
-        ]
-    return "".join(f"{line}\n" for line in lines)
 
 
 def _url(host: str, port: int) -> str:
