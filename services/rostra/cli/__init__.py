@@ -4,7 +4,7 @@
 ``main``        the table of commands; ``suggestions`` corrects an unknown one, and ``command_metadata`` lists all for ``completions``
 ``commands``    one module for each command, imported only when it runs
 ``flags``       parses flags; ``files`` and ``definitions`` read the files that they name
-``http_api``    the HTTP client, on top of ``http_wire``; ``console_data`` reads the data of the web console
+``http_api``    the HTTP client, on top of ``http_wire`` and ``failover``; ``console_data`` reads the data of the web console
 ``output``      prints tables and JSON; ``exits`` has the exit codes
 ``acl``         what the commands for access control share
 ``kv``          what the commands for keys and locks share

@@ -11,13 +11,15 @@ import socket
 import time
 from collections.abc import Callable, Container, Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from functools import cached_property
+lazy from ssl import SSLContext
 lazy from typing import Any
 
-from rostra.cli import http_wire
+from rostra.cli import failover, http_wire
 from rostra.cli.flags import Namespace
 from rostra.cli.output import print_error, reason_of
 from rostra.client.errors import BadSetting
-from rostra.client.settings import Settings, quote
+from rostra.client.settings import AgentAddress, Settings, quote
 from rostra.common.text.text_files import decode
 from rostra.connecting.blocking import open_socket
 from rostra.errors import OVERLOADED, BadRequest, RostraError, Unavailable
@@ -75,6 +77,45 @@ class GatewayElsewhere(Unavailable):
     ADVICE = "Outside the gateway's container or host, set -http-addr or CONSUL_HTTP_ADDR to its address: with Compose, gateway:8500."
 
 
+class _Agent:
+    """One address of the HTTP API. ``source`` names it in the ``BadRequest`` for an invalid one."""
+
+    def __init__(self, address: str, source: str, environ: Mapping[str, str], flags: Mapping[str, Any]) -> None:
+        try:
+            self.settings = Settings(address, environ=environ, **flags)
+        except BadSetting as error:
+            raise BadRequest(f"{_CONNECTING}: {str(error).replace('address', source, 1)}", field="http-addr") from error
+        self.address: AgentAddress = self.settings.agent
+
+    @cached_property
+    def tls(self) -> SSLContext | None:
+        """The TLS context. It is loaded at its first use, because most commands need only the first address."""
+        try:
+            return self.settings.tls()
+        except BadSetting as error:
+            raise BadRequest(f"{_CONNECTING}: {error}") from error
+
+    def connect(self, timeout_s: float | None, *, is_last: bool) -> http_wire.Connection:
+        """Connects without sending any HTTP. Gives up early unless this ``is_last`` address to try. Raises ``OSError``."""
+        connect_s = timeout_s if is_last else failover.CONNECT_TIMEOUT_S
+        tls = self.tls
+        if self.address.socket_path:
+            opened = socket.socket(socket.AF_UNIX)
+            opened.settimeout(connect_s)
+            try:
+                opened.connect(self.address.socket_path)
+            except OSError:
+                opened.close()
+                raise
+        else:
+            opened = open_socket(self.address.host, self.address.port, connect_s)
+            opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls:
+            opened = tls.wrap_socket(opened, server_hostname=self.settings.server_name)
+        opened.settimeout(timeout_s)
+        return http_wire.Connection(opened)
+
+
 class Api:
     """A client for one agent, configured by the flags of ``add_http_flags`` and Consul's environment variables. Flags take precedence.
 
@@ -85,6 +126,9 @@ class Api:
 
     Prints one hint on standard error if a response is empty because ACLs filtered it. With ``prints_lists``, it does so for any filtered
     response.
+
+    If no connection can be made, the first request tries the other addresses that ``failover`` permits, and warns. Later requests stay with
+    that agent, because a command may have checked which node it is. Only blocking queries move on. A request is never repeated elsewhere.
     """
 
     def __init__(self, options: Namespace, environ: Mapping[str, str] = os.environ, *, prints_lists: bool = False) -> None:
@@ -97,18 +141,17 @@ class Api:
         if "@" in address:  # a user and a password are ignored
             address = re.sub(r"^(https?://)?[^/]*@", r"\1", address)
         flags: dict[str, Any] = {name: given.get(name) or "" for name in _FLAGS}
-        try:
-            self._settings = Settings(address, environ=environ, **flags)
-            self._tls = self._settings.tls()
-        except BadSetting as error:
-            is_address = str(error).startswith("address")
-            problem = str(error).replace("address", "-http-addr", 1) if is_address else error
-            raise BadRequest(f"{_CONNECTING}: {problem}", field="http-addr" if is_address else "") from error
-        self._agent = self._settings.agent
-        token, source = self._settings.find_token(_read_token_file)
+        self._agents = [_Agent(address, "-http-addr", environ, flags)]
+        _ = self._agents[0].tls  # reports invalid TLS files before the command does anything
+        if not given.get("http_addr"):
+            self._agents += [_Agent(each, f"{failover.ADDRESSES}: address", environ, flags) for each in failover.other_addresses(environ)]
+        self._agent = self._agents[0]
+        """The agent of the latest connection."""
+        self._has_connected = False
+        token, source = self.settings.find_token(_read_token_file)
         if not http_wire.is_header_value(token):
             raise BadRequest(f"{_CONNECTING}: the token contains a line break or another control character", field="token")
-        self._headers = self._settings.headers(token)
+        self._token = token
         self._token_source = f"-{source.replace('_', '-')}" if source in _FLAGS else source
         """The flag or variable that gave the token, or empty if there is none."""
         self._prints_lists = prints_lists
@@ -125,7 +168,7 @@ class Api:
 
     @property
     def settings(self) -> Settings:
-        return self._settings
+        return self._agent.settings
 
     def get(
         self, path: str, doing: str, kind: type[list[Any]] | type[dict[str, Any]], query: Query | None = None, *, hints: bool = True
@@ -156,12 +199,12 @@ class Api:
 
     def upload(self, path: str, doing: str, parts: Iterator[bytes], size: int | None, query: Query) -> Generator[bytes]:
         """Streams a PUT body in parts, with a total of ``size`` bytes if known. Yields the response as it arrives, without a timeout."""
-        with self._translating_errors(doing), self._connect(timeout_s=None) as connection:
+        with self._translating_errors(doing), self._connect("PUT", path, timeout_s=None) as connection:
             yield from self._send(connection, "PUT", path, doing, query, http_wire.Upload(parts, size)).parts()
 
     def stream(self, path: str, doing: str, query: Query | None = None) -> Generator[bytes]:
         """Yields the parts of a streaming response as they arrive, until the agent closes it."""
-        with self._translating_errors(doing), self._connect(timeout_s=None) as connection:
+        with self._translating_errors(doing), self._connect("GET", path, timeout_s=None) as connection:
             yield from self._send(connection, "GET", path, doing, query).parts()
 
     def blocking_query(
@@ -181,6 +224,7 @@ class Api:
         """
         parameters = {"wait": BLOCK_WAIT, **(query or {}), "index": str(index)} if index else query
         accepted = (OK, NOT_FOUND) if may_be_missing else (OK,)
+        self._has_connected = False  # a watch outlasts its agent
         response = self.request("GET", path, doing, parameters, accepted=accepted, timeout_s=BLOCK_TIMEOUT_S if index else TIMEOUT_S)
         if check is not None:
             check(response)
@@ -209,7 +253,7 @@ class Api:
         deadline = time.monotonic() + timeout_s
         while True:
             try:
-                with self._translating_errors(doing), self._connect(timeout_s) as connection:
+                with self._translating_errors(doing), self._connect(method, path, timeout_s) as connection:
                     response = self._send(connection, method, path, doing, query, body, accepted)
                     reply = ApiResponse(response.status, response.headers, response.read())
                 break
@@ -228,23 +272,31 @@ class Api:
             self._has_shown_filter_hint = True
             print_error(_filtered_hint(self._token_source))
 
-    def _connect(self, timeout_s: float | None) -> http_wire.Connection:
-        agent = self._agent
-        if agent.socket_path:
-            plain = socket.socket(socket.AF_UNIX)
-            plain.settimeout(timeout_s)
-            try:
-                plain.connect(agent.socket_path)
-            except OSError:
-                plain.close()
-                raise
+    def _connect(self, method: str, path: str, timeout_s: float | None) -> http_wire.Connection:
+        """Connects to the first agent that may serve the request and is up. Raises the ``OSError`` of the first one if none is."""
+        if failover.needs_first_address(method, path, is_local_agent=not self._agents[0].address.is_tls):
+            self._agent, others = self._agents[0], []
+            remark = f"This command is about that node, so no other address of {failover.ADDRESSES} was tried"
         else:
-            plain = open_socket(agent.host, agent.port, timeout_s)
-            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return http_wire.Connection(self._tls.wrap_socket(plain, server_hostname=self._settings.server_name) if self._tls else plain)
+            others = [] if self._has_connected else [each for each in self._agents if each is not self._agent]
+            remark = f"The other addresses of {failover.ADDRESSES} failed too" if others else ""
+        failures: list[OSError] = []
+        for agent in (self._agent, *others):
+            try:
+                connection = agent.connect(timeout_s, is_last=len(failures) == len(others))
+            except OSError as error:
+                failures.append(error)
+                continue
+            if failures:
+                print_error(f"Warning: {self._agent.address.url}: {reason_of(failures[0])}. Using {agent.address.url}")
+            self._agent, self._has_connected = agent, True
+            return connection
+        if remark and len(self._agents) > 1:
+            failures[0].add_note(remark)
+        raise failures[0]
 
     def _not_consul(self, doing: str) -> Unavailable:
-        return Unavailable(f"{_error_prefix(doing)}: {self._agent.url} returned an unexpected response: is that Consul's HTTP API?")
+        return Unavailable(f"{_error_prefix(doing)}: {self._agent.address.url} returned an unexpected response: is that Consul's HTTP API?")
 
     def _response_body(self, method: str, path: str, doing: str, query: Query | None, body: bytes | None = None) -> bytes:
         return self.request(method, path, doing, query, body).body
@@ -260,8 +312,8 @@ class Api:
         accepted: Container[int] = (OK,),
     ) -> http_wire.Response:
         text = _encoded({**self._scope, **(query or {})})
-        target = self._agent.prefix + path + (f"?{text}" if text else "")
-        response = connection.exchange(method, target, self._headers, body)
+        target = self._agent.address.prefix + path + (f"?{text}" if text else "")
+        response = connection.exchange(method, target, self.settings.headers(self._token), body)
         if self._prints_lists:
             self._hint_if_filtered(response.headers)
         if response.status not in accepted:
@@ -274,7 +326,7 @@ class Api:
         try:
             yield
         except OSError as error:
-            failure = f"{_error_prefix(doing)}: {self._agent.url}: {reason_of(error)}"
+            failure = f"{_error_prefix(doing)}: {self._agent.address.url}: {reason_of(error)}"
             hint = self._https_hint() if isinstance(error, (ConnectionResetError, BrokenPipeError)) else ""
             if self._may_be_elsewhere and isinstance(error, ConnectionRefusedError):
                 roles = _roles_in(self._data_dir)
@@ -282,15 +334,17 @@ class Api:
                     hint = " (from another Compose container: gateway:8500)"
                 elif "gateway" not in roles:
                     raise GatewayElsewhere(f"{failure}. {GatewayElsewhere.ADVICE}") from error
-            raise Unavailable(f"{failure}; {_advice(error)}{hint}") from error
+            raise Unavailable(". ".join([f"{failure}; {_advice(error)}{hint}", *getattr(error, "__notes__", ())])) from error
         except http_wire.NotHttp as error:
-            raise Unavailable(f"{_error_prefix(doing)}: {self._agent.url} does not speak HTTP ({error}){self._https_hint()}") from error
+            url = self._agent.address.url
+            raise Unavailable(f"{_error_prefix(doing)}: {url} does not speak HTTP ({error}){self._https_hint()}") from error
 
     def _https_hint(self) -> str:
         """Returns a hint to try HTTPS after a plain-text connection failed, because an HTTPS port closes such connections."""
-        if self._tls or self._agent.socket_path:
+        address = self._agent.address
+        if address.is_tls or address.socket_path:
             return ""
-        return f"; if that is the HTTPS port, use -http-addr=https://{self._agent.url.removeprefix('http://')}"
+        return f"; if that is the HTTPS port, use -http-addr=https://{address.url.removeprefix('http://')}"
 
 
 def path_of(*parts: str) -> str:

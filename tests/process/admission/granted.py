@@ -44,7 +44,7 @@ class SecureCluster:
         file = self.site.directory / "work" / f"{name}.env"
         token = _token_in(file)
         assert token not in printed
-        return Grant(token, printed.split("\n\n", 2)[2].replace("TOKEN", token), file)
+        return Grant(token, re.sub(r"\bTOKEN\b", token, printed.split("\n\n", 2)[2]), file)
 
 
 @contextmanager

@@ -15,6 +15,8 @@ from tests.process.harness.machines import Site, site_in
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
+from .granted import secure_cluster
+
 OF_A_CLIENT = ("gateway", "dns", "local", "gossip")
 
 
@@ -25,8 +27,8 @@ def on_laptop(site: Site, file: str, command: str) -> subprocess.CompletedProces
         "CONSUL_TLS_SERVER_NAME": "x",
     }
     environment["PATH"] = f"{Path(sys.executable).parent}:{environment['PATH']}"
-    script = f". {site.directory}/work/{file} && {command}"
-    return subprocess.run(["sh", "-c", script], env=environment, capture_output=True, text=True, timeout=SOON_S, check=False)
+    script = f"( . {site.directory}/work/{file}; {command} )"
+    return subprocess.run(["bash", "-c", script], env=environment, capture_output=True, text=True, timeout=SOON_S, check=False)
 
 
 def shown_by(host: str, port: int, authorities: str) -> bytes | None:
@@ -73,6 +75,27 @@ def test_one_file_gives_a_person_access_until_it_is_undone(tmp_path: Path) -> No
         site.token = server.admin_token
         server.serves()
         assert "ACL not found" in server.run("members", f"-token={old}").stderr
+
+
+def test_a_granted_file_names_all_servers_and_outlasts_one(tmp_path: Path) -> None:
+    https = free_port()
+    with secure_cluster(tmp_path, f"-https-port={https}", servers=3) as cluster:
+        site, first = cluster.site, cluster.servers[0]
+        site.wait_for_leader()
+        first.sees(**{each.name: "alive" for each in cluster.servers})
+        first.cli("grant", "alice", "-admin")
+        application = cluster.grant("spring", "-for=shop").file.name
+        urls = {f"https://{each.host}:{https}" for each in cluster.servers}
+        assert set(on_laptop(site, "alice.env", "printf $CONSUL_HTTP_ADDRS").stdout.split(",")) == urls
+        assert set(on_laptop(site, application, "printf $CONSUL_HTTP_ADDRS").stdout.split(",")[1:]) == urls
+
+        for fault in (first.pause, first.kill):
+            fault()
+            eventually(lambda: on_laptop(site, "alice.env", "rostra kv put config/shop/a b").returncode == 0, SOON_S)
+        assert f"Warning: https://{first.host}:{https}: connection refused. Using" in on_laptop(site, "alice.env", "rostra status").stderr
+        assert "no other address" in on_laptop(site, "alice.env", "rostra leave").stderr
+        cluster.client.kill()
+        assert on_laptop(site, application, "rostra kv get config/shop/a").stdout == "b\n"
 
 
 def test_an_invited_client_in_four_processes_offers_tls_and_follows_its_renewals(tmp_path: Path) -> None:

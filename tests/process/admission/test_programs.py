@@ -65,6 +65,7 @@ def test_no_token_reaches_the_keys_of_a_neighbour_or_the_name_of_the_runners(clu
         "rabbitmq -prefix=rabbitmq2": ["rabbitmq2/default/startup_lock"],
         "service -for=orders": ["orders/locks/leader"],
         "service -for=orders2 -nodes=web-": ["orders2/locks/leader"],
+        "spring -for=shop": [],
         "nomad": [],
         "prometheus -for=dc1": [],
         "traefik": [],
@@ -78,6 +79,17 @@ def test_no_token_reaches_the_keys_of_a_neighbour_or_the_name_of_the_runners(clu
         ask = partial(cluster.client.api.ask, headers={"X-Consul-Token": token})
         assert ask("GET", "/v1/agent/self").is_success == line.startswith(("nomad", "vault")), line
         assert ask("PUT", "/v1/agent/service/register", {"Name": RUNNER_SERVICE}).is_success == line.startswith("external"), line
+
+
+def test_spring_reads_only_its_own_configuration_and_registers_under_its_normalized_name(cluster: SecureCluster) -> None:
+    ask = partial(cluster.client.api.ask, headers={"X-Consul-Token": cluster.grant("spring", "-for=My_shop", name="spring").token})
+    own = ["My_shop/data", "My_shop,prod/data", "application/a", "application,prod/a"]
+    for key in (*own, "My_shop-admin/password", "application2/a"):
+        assert cluster.client.api.ask("PUT", f"/v1/kv/config/{key}").is_success
+        assert ask("PUT", f"/v1/kv/config/{key}").status_code == 403
+    assert ask("GET", "/v1/kv/config/?keys").json() == sorted(f"config/{key}" for key in own)
+    assert [ask("PUT", "/v1/agent/service/register", {"Name": name}).status_code for name in ("My-shop", "My-shop2")] == [200, 403]
+    assert ask("PUT", "/v1/session/create", {}).status_code == 403
 
 
 def test_the_rules_of_version_5_are_granted_again_and_say_what_they_open(cluster: SecureCluster) -> None:

@@ -11,7 +11,7 @@ import pytest
 
 from rostra.cli.main import main
 
-VARIABLES = ("ADDR", "AUTH", "SSL", "SSL_VERIFY", "TOKEN", "TOKEN_FILE")
+VARIABLES = ("ADDR", "ADDRS", "AUTH", "SSL", "SSL_VERIFY", "TOKEN", "TOKEN_FILE")
 
 
 @dataclass

@@ -289,7 +289,9 @@ async def _bootstrap_cluster(
     _store_secrets(keys, cluster_secrets, datacenter)
     if shares_directory_with_catalog(settings):
         admin = settings.acl.tokens.initial_management or str(uuid.uuid4())
-        replace_file(keys.directory.admin_env, f"export CONSUL_HTTP_TOKEN={shlex.quote(admin)}\n{_address_line(settings)}".encode())
+        # The shell may have the servers of another cluster, from a granted file with the same loopback address.
+        script = f"export CONSUL_HTTP_TOKEN={shlex.quote(admin)}\n{_address_line(settings)}unset CONSUL_HTTP_ADDRS\n"
+        replace_file(keys.directory.admin_env, script.encode())
     credentials = NodeCredentials(
         node=settings.identity.node_name,
         datacenter=datacenter,

@@ -34,8 +34,8 @@ class Parameter(NamedTuple):
 class Program(NamedTuple):
     """The rules and settings for one application, as string templates.
 
-    The variables are the ``FLAGS``, the agent's ``$address``, ``$host`` and ``$port``, ``$folder`` (``$for`` without a trailing slash) and
-    ``$label`` (``$for``, or else ``$prefix``, as a DNS label).
+    The variables are the ``FLAGS``, the agent's ``$address``, ``$host`` and ``$port``, ``$folder`` (``$for`` without a trailing slash),
+    ``$label`` (``$for``, or else ``$prefix``, as a DNS label) and ``$hyphenated`` (``$for`` as Spring registers it).
     """
 
     parameters: Mapping[str, Parameter]
@@ -125,9 +125,10 @@ PROGRAMS: Final[Mapping[str, Program]] = {
               register_service: true""",
     ),
     "prometheus": Program(
-        parameters={"for": Parameter("the datacenter")},
+        parameters={"for": Parameter("the datacenter (optional: for discovery only, without scraping rostra)")},
         write=(),
-        read=(_SERVICES, _NODES, _AGENTS),  # It queries its agent for the name of the datacenter.
+        # It queries its agent for the name of the datacenter. A scrape of rostra needs all three to show the health of each service.
+        read=(_SERVICES, _NODES, _AGENTS),
         extra_permissions=_READ_AGENTS,
         file="prometheus.yml",
         settings="""
@@ -157,9 +158,42 @@ PROGRAMS: Final[Mapping[str, Program]] = {
         extra_permissions=f"read all services and nodes; {_RELEASE_LOCKS}",
         file="your application, as needed",
         settings="""
+            # It may read the keys under $for/, and write those under $for/locks/.
+
+            # Python, with rostra.client
             app = registered(app, "$for")
-            settings = await client.keys.settings("$for/")  # it may read the keys under $for/
-            election = client.election("$for/locks/leader")  # and write those under $for/locks/""",
+            settings = await client.keys.settings("$for/")
+            election = client.election("$for/locks/leader")
+
+            // Go, with github.com/hashicorp/consul/api
+            client, err := api.NewClient(api.DefaultConfig())
+            err = client.Agent().ServiceRegister(&api.AgentServiceRegistration{Name: "$for", Port: port, Check: check})
+            instances, _, err := client.Health().Service(other, "", true, &api.QueryOptions{AllowStale: true})
+            settings, _, err := client.KV().List("$for/", nil)
+            lock, err := client.LockKey("$for/locks/leader")""",
+    ),
+    "spring": Program(
+        parameters={"for": Parameter("spring.application.name")},
+        write=('service "$hyphenated"',),
+        # A comma starts the name of a profile. Without the delimiters, "shop" could read the configuration of "shop-admin".
+        listed=tuple(f'key_prefix "config/{name}{delimiter}"' for name in ("$for", "application") for delimiter in "/,"),
+        read=(_SERVICES, _NODES),
+        extra_permissions="read the services that it does not call",
+        file="application.properties",
+        settings="""
+            spring.application.name=$for
+            spring.config.import=consul:
+            spring.cloud.consul.host=$host
+            spring.cloud.consul.port=$port
+            spring.cloud.consul.token=$${CONSUL_HTTP_TOKEN}
+            spring.cloud.consul.config.watch.wait-time=1
+            spring.cloud.consul.discovery.prefer-ip-address=true
+            spring.cloud.consul.discovery.query-passing=true
+            spring.cloud.consul.discovery.consistency-mode=stale
+            spring.cloud.consul.discovery.health-check-path=/actuator/health/readiness
+            spring.cloud.consul.discovery.health-check-critical-timeout=1h
+            management.endpoint.health.probes.enabled=true
+            management.health.consul.enabled=false""",
     ),
     "terraform": _TERRAFORM,
     "traefik": Program(
@@ -239,6 +273,7 @@ def recipe_of(name: str, flags: Mapping[str, str], agent: AgentAddress, *, is_wi
         if flag in flags or each.default or (name, flag) not in _WITH_FLAG
     }
     values["label"] = re.sub("[._/]", "-", values.get("for", values.get("prefix", "")).lower())
+    values["hyphenated"] = re.sub("[._-]+", "-", values.get("for", ""))
     values["folder"] = values.get("for", "").rstrip("/")
     values |= {"address": agent.url.partition("://")[2], "host": agent.host, "port": str(agent.port)}
     levels = {"write": program.write, "list": program.listed, "read": program.read}

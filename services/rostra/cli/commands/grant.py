@@ -6,8 +6,9 @@ import os
 import re
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from ipaddress import ip_address
+from itertools import product
 from typing import Final
 
 from rostra.cli.acl.granted_file import CA_DIRECTORY, Endpoint, script
@@ -34,6 +35,8 @@ query_prefix "" { policy = "read" }
 """The rules of the default read-only policy. They exclude the keyring, tokens, keys and events, which may contain secrets."""
 HTTPS_PORT: Final = 8501
 NOT_SERVED: Final = 501
+ALIVE, FAILED = 1, 4
+"""The values of a member's ``Status``."""
 PROBE_TIMEOUT_S: Final = 3.0
 NO_HTTPS: Final = f"""\
 No agent was found that serves HTTPS to other machines. Add these flags to the servers, and restart them one at a time:
@@ -58,7 +61,7 @@ def _parser() -> Parser:
     parser = Parser(
         "grant",
         """
-        Creates a token for a user, and writes it to NAME.env with an agent's address and the cluster's CA certificate. The file is a
+        Creates a token for a user, and writes it to NAME.env with the servers' addresses and the cluster's CA certificate. The file is a
         secret. The user loads it in a shell, and can then use rostra, Consul's commands, curl and rostra.client:
 
             rostra grant alice
@@ -73,6 +76,8 @@ def _parser() -> Parser:
         Use -program service for your own service. It may register itself, discover others, read the keys under its name, and acquire locks:
 
             rostra grant orders -program service -for orders
+
+        -program spring does the same for Spring Cloud Consul, with its configuration under config/ and without locks.
 
         To undo it, delete the token. The command for that is shown in the output and in the file.
         """,
@@ -121,7 +126,7 @@ def _grant_to_user(name: str, options: Namespace) -> None:
         policies.append(READ_ONLY)
     facts = _issue(api, _token_request(name, policies, options), name, endpoint, path)
     print_line(f"Wrote {path}. It is a secret: send it to {name} over a secure channel.")
-    _print_facts({"Address": endpoint.url, "Console": endpoint.console, **facts})
+    _print_facts({**_address_facts(endpoint), "Console": endpoint.console, **facts})
 
 
 def _grant_to_application(name: str, options: Namespace) -> None:
@@ -159,7 +164,7 @@ def _grant_to_application(name: str, options: Namespace) -> None:
         facts = _issue(api, _token_request(name, [policy, *options.policy], options), name, endpoint, path)
         rollback.pop_all()
     print_line(f"Wrote {path}. It is a secret.")
-    _print_facts({"Address": endpoint.url, **facts, "Can also": recipe.extra_permissions})
+    _print_facts({**_address_facts(endpoint), **facts, "Can also": recipe.extra_permissions})
     _print_settings(recipe, path)
 
 
@@ -189,6 +194,10 @@ def _issue(api: Api, token_request: Object, name: str, endpoint: Endpoint, path:
     return {"Rights": permissions, "Valid until": until, "To undo": undo}
 
 
+def _address_facts(endpoint: Endpoint) -> dict[str, str]:
+    return {"Address": endpoint.url, "Servers": ", ".join(endpoint.servers) or "none was found that serves HTTPS"}
+
+
 def _print_facts(facts: Mapping[str, str]) -> None:
     for label, text in facts.items():
         print_line(f"{label + ':':<13}{text}")
@@ -197,7 +206,7 @@ def _print_facts(facts: Mapping[str, str]) -> None:
 def _print_settings(recipe: Recipe, path: str) -> None:
     token = (
         f"Replace {PLACEHOLDER} with the value of CONSUL_HTTP_TOKEN in {path}"
-        if PLACEHOLDER in recipe.settings
+        if re.search(rf"\b{PLACEHOLDER}\b", recipe.settings)
         else f"Load {path} before each run"
     )
     print_line(f"\nAdd these lines to {recipe.file}. {token}.\n\n{recipe.settings}")
@@ -242,21 +251,44 @@ def _parse_address(address: str) -> AgentAddress:
 
 
 def _find_endpoint(api: Api, given: AgentAddress | None) -> Endpoint:
+    """Returns the address for the user, with the servers to try if it is down."""
+    try:
+        agent_info = api.get("/v1/agent/self", "reading the agent's addresses", dict)
+    except Refused:
+        if given is None or given.is_tls:
+            raise
+        return Endpoint(given.url)  # a token with only acl:write can still grant access through the local agent
+    members = api.get("/v1/agent/members", "listing the servers", list, hints=False)
+    # Servers have Consul's role tag. Those that are alive come first, because they are probed.
+    servers = [
+        each["Addr"] for status in (ALIVE, FAILED) for each in members if (each["Tags"].get("role"), each["Status"]) == ("consul", status)
+    ]
+    domain = agent_info["DebugConfig"].get("DNSDomain", "consul").removesuffix(".")
+    server_names = ["", f"server.{agent_info['Config']['Datacenter']}.{domain}", os.environ.get("CONSUL_TLS_SERVER_NAME", "")]
+    ca_certificates, own_urls = _ca_certificates(api), list(_own_urls(api, agent_info))
+    if given is not None and not given.is_tls:
+        endpoint = Endpoint(given.url)
+    else:
+        urls = [*own_urls, *(_url(host, HTTPS_PORT) for host in servers)]
+        endpoint = _first_working(given, urls, ca_certificates, server_names)
+        server_names, own_urls = [endpoint.server_name], [endpoint.url, *own_urls]
+    # Gossip does not tell a server's HTTPS port. All servers are assumed to use the port at which one of them responds.
+    for port, host in product(dict.fromkeys((*(_parse_address(url).port for url in own_urls), HTTPS_PORT)), servers):
+        with suppress(Unavailable):
+            found = _probe(Endpoint(_url(host, port), ca_certificates), server_names)
+            return found._replace(url=endpoint.url, console=endpoint.console, servers=tuple(_url(each, port) for each in servers))
+    return endpoint
+
+
+def _first_working(given: AgentAddress | None, urls: Sequence[str], ca_certificates: str, server_names: Sequence[str]) -> Endpoint:
     """Returns the first address that works with the settings that the user will have.
 
     An address from ``-addr`` may be unreachable from this machine, so its failure is only a warning.
     """
-    if given is not None and not given.is_tls:
-        return Endpoint(given.url)
-    agent_info = api.get("/v1/agent/self", "reading the agent's addresses", dict)
-    ca_certificates = _ca_certificates(api)
-    servers_tls_name = (
-        f"server.{agent_info['Config']['Datacenter']}.{agent_info['DebugConfig'].get('DNSDomain', 'consul').removesuffix('.')}"
-    )
     reasons = []
-    for url in [given.url] if given else dict.fromkeys(_candidates(api, agent_info)):
+    for url in [given.url] if given else dict.fromkeys(urls):
         try:
-            return _probe(Endpoint(url, ca_certificates), ("", servers_tls_name, os.environ.get("CONSUL_TLS_SERVER_NAME", "")))
+            return _probe(Endpoint(url, ca_certificates), server_names)
         except Unavailable as error:
             reasons.append(str(error))
     if given is None:
@@ -278,8 +310,8 @@ def _ca_certificates(api: Api) -> str:
     return "".join(f"{each}\n" for each in dict.fromkeys(_CERTIFICATE.findall("".join(texts))))
 
 
-def _candidates(api: Api, agent_info: Object) -> Iterator[str]:
-    """Yields the URLs to try: the one that this command uses, this agent's HTTPS port, and the usual HTTPS port of each server."""
+def _own_urls(api: Api, agent_info: Object) -> Iterator[str]:
+    """Yields this agent's URLs for other machines: the one that this command uses, and those of its HTTPS listeners."""
     configuration, used = agent_info["DebugConfig"], api.settings.agent
     advertised = configuration.get("AdvertiseAddrLAN", "")
     if used.is_tls and not _is_loopback(used.host):
@@ -291,10 +323,6 @@ def _candidates(api: Api, agent_info: Object) -> Iterator[str]:
                 yield _url(advertised, listener.port)
             elif not _is_loopback(listener.host):
                 yield listener.url
-    for member in api.get("/v1/agent/members", "listing the servers", list):
-        # a server (Consul's role tag) that is alive (status 1)
-        if member["Tags"].get("role") == "consul" and member["Status"] == 1:
-            yield _url(member["Addr"], HTTPS_PORT)
 
 
 def _probe(endpoint: Endpoint, server_names: Sequence[str]) -> Endpoint:

@@ -11,6 +11,7 @@ if it is not to be changed. ``is_done`` means that only the files and the backup
 """
 
 import json
+import os
 import shlex
 import time
 from collections.abc import Callable, Sequence
@@ -43,6 +44,8 @@ Then add -etcd-login-revoked"""
 
 def run(arguments: Sequence[str]) -> int:
     options = _parse(arguments)
+    # An explicit address prevents failover, which could send a token to the compromised server.
+    options.http_addr = options.http_addr or os.environ.get("CONSUL_HTTP_ADDR", "")
     directory = SecretsDirectory(options)
     file, inventory = directory.path / STATE_FILE, _with_retries(directory.holders)
     earlier = _read_progress(file) if directory.has_token else None

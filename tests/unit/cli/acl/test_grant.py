@@ -1,10 +1,13 @@
 """``rostra grant`` creates no token that nobody gets, and the commands say how to get one."""
 
+import os
 import re
+import subprocess
 from pathlib import Path
 
 import pytest
 
+from rostra.cli.acl.granted_file import Endpoint, script
 from rostra.cli.acl.programs import PROGRAMS
 from rostra.common.access.rules import read_rules
 
@@ -38,7 +41,7 @@ def test_without_https_it_says_what_to_start(rostra: Rostra, agent: FakeAgent, t
 def test_the_token_is_deleted_if_its_file_cannot_be_written(rostra: Rostra, agent: FakeAgent) -> None:
     agent.responses = {"PUT /v1/acl/token": {"AccessorID": "a", "SecretID": "s"}, "DELETE /v1/acl/token/a": True}
     assert "Error writing" in rostra("grant", "alice", "-admin", LOCAL, "-file=no/such").err
-    assert [each.method for each in agent.requests] == ["PUT", "DELETE"]
+    assert [each.method for each in agent.requests if each.method != "GET"] == ["PUT", "DELETE"]
 
 
 def test_commands_without_a_token_say_what_to_do(rostra: Rostra, agent: FakeAgent) -> None:
@@ -98,3 +101,38 @@ def test_the_guide_shows_the_settings_that_are_printed(rostra: Rostra, agent: Fa
     assert len(recipes) >= 7
     for command, settings in recipes:
         assert rostra(*command.split()).out.endswith(f"\n\n{settings}")
+
+
+def test_the_spring_guide_and_example_have_the_settings_that_are_printed(rostra: Rostra, agent: FakeAgent) -> None:
+    agent.responses = {
+        "GET /v1/acl/policies": [],
+        "PUT /v1/acl/policy": {"ID": "p"},
+        "PUT /v1/acl/token": {"AccessorID": "a", "SecretID": "s"},
+    }
+    _, advice, settings = rostra("grant", "storefront", "-program=spring", "-for=storefront").out.split("\n\n")
+    assert advice == "Add these lines to application.properties. Load storefront.env before each run."
+    root = Path(__file__).parents[4]
+    assert f"```properties\n{settings}```" in (root / "docs/guides/use/spring.md").read_text()
+    example = {line for file in root.glob("examples/spring/*/src/main/resources/*.properties") for line in file.read_text().splitlines()}
+    not_in_example = {line.partition("=")[0].rpartition(".")[2] for line in settings.splitlines() if line not in example}
+    assert not_in_example == {"host", "port", "token"}
+
+
+def in_shell(shell: str, command: str, home: Path, endpoint: Endpoint) -> tuple[str, str]:
+    Path("a.env").write_text(script("a", endpoint, "secret", "undo"))
+    variables = {"PATH": os.environ["PATH"], "HOME": str(home), "CONSUL_HTTP_ADDRS": "of,another,cluster"}
+    done = subprocess.run([shell, "-euc", command], env=variables, capture_output=True, text=True, check=True)
+    return done.stdout, done.stderr
+
+
+@pytest.mark.parametrize("shell", ["bash", "sh"])
+def test_the_file_works_in_concurrent_subshells(shell: str, tmp_path: Path) -> None:
+    command = 'for each in 1 2 3 4; do ( . ./a.env; cat "$CONSUL_CACERT" ) & done; wait; '
+    command += '( . ./a.env; echo "${CONSUL_HTTP_ADDRS-none}" ); echo end'
+    assert in_shell(shell, command, tmp_path / "a home", Endpoint("https://a:1", "CA\n")) == ("CA\n" * 4 + "none\nend\n", "")
+
+
+def test_an_application_without_a_writable_home_gets_no_missing_ca_file(tmp_path: Path) -> None:
+    endpoint = Endpoint("http://127.0.0.1:8500", "CA\n", servers=("https://a:1", "https://[::2]:1"))
+    printed = in_shell("sh", '. ./a.env; echo "${CONSUL_CACERT-none} $CONSUL_HTTP_ADDRS"', tmp_path / "a.env", endpoint)
+    assert printed == ("none http://127.0.0.1:8500,https://a:1,https://[::2]:1\n", "")
