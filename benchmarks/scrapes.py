@@ -37,8 +37,8 @@ def main() -> None:
         ):
             wait_until_ready(agent)
             use(connection, options.services)
-            series = sum(not line.startswith(b"#") for line in get(connection, TEXT).splitlines())
-            print(f"{program.name}: {series} series")
+            text = get(connection, TEXT)
+            print(f"{program.name}: {sum(not line.startswith(b'#') for line in text.splitlines())} series, {len(text)} bytes")
             for target in (TEXT, JSON):
                 cost_ms = statistics.median(scrape_ms(agent, connection, target) for _ in range(ROUNDS))
                 print(f"  {target}: {cost_ms:.2f} ms of CPU time")

@@ -110,6 +110,34 @@ groups:
           summary: "{{ $labels.job }} has failed members: {{ $value }}."
           runbook: docs/guides/operate/monitoring.md#rostramembersfailed
 
+      - alert: RostraServiceDown
+        expr: |
+          max by (job, service) (
+            rostra_service_instances{job=~"rostra.*", status="critical"} > 0
+            unless on (job, instance, service) rostra_service_instances{job=~"rostra.*", status=~"passing|warning"} > 0
+          )
+          # A service whose last instance was deregistered has no series. Its absence counts only in a complete list.
+          or (
+            max by (job, service) (last_over_time(rostra_service_instances{job=~"rostra.*", status="maintenance"}[15m])) == 0
+            unless on (job, service) rostra_service_instances{job=~"rostra.*", status="maintenance"}
+            and on (job) rostra_services_omitted == 0
+          )
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The service {{ $labels.service }} in {{ $labels.job }} has no healthy instance."
+          runbook: docs/guides/operate/monitoring.md#rostraservicedown
+
+      - alert: RostraServicesUnknown
+        expr: |
+          count by (job) (rostra_services_omitted{job=~"rostra.*"})
+          unless on (job) rostra_services_omitted == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus does not get the health of every service in {{ $labels.job }}."
+          runbook: docs/guides/operate/monitoring.md#rostraservicesunknown
+
       - alert: RostraChecksCritical
         expr: max by (job) (rostra_catalog_checks_by_status_count{job=~"rostra.*", status="critical"}) > 0
         for: 10m

@@ -74,6 +74,7 @@ class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     datacenter: str = "dc1"
     node_name: str = ""
     """The node that ``near=_agent`` means."""
+    is_server: bool = False
     acl_default_policy: str = "allow"
     """Sent in a header of every response."""
     acl_report_only: bool = False

@@ -33,7 +33,7 @@ SERVICES: Final = Gauge("rostra_catalog_service_instances_count", "Service insta
 CHECKS: Final = Gauge("rostra_catalog_checks_count", "Checks")
 CHECKS_BY_STATUS: Final = Gauge(
     "rostra_catalog_checks_by_status_count",
-    "Checks in each state; maintenance is critical. NaN until the catalog has caught up",
+    "Checks in each state; critical checks of nodes and instances in maintenance count as maintenance. NaN until the catalog has caught up",
     ["status"],
 )
 KEYS: Final = Gauge("rostra_catalog_keys_count", "Keys in the key/value store")
@@ -164,8 +164,12 @@ def watch_state(datacenter: str, store: Callable[[], Store | None], members: Cal
     def records(table: str) -> int | None:
         return None if (found := store()) is None else len(getattr(found, table))
 
+    def in_maintenance() -> float:
+        return math.nan if (found := store()) is None else found.faults.count_in_maintenance()
+
     def checks(status: HealthStatus) -> float:
-        return math.nan if (found := store()) is None else found.count_checks_in(status)
+        count = math.nan if (found := store()) is None else found.count_checks_in(status)
+        return count - in_maintenance() if status is HealthStatus.CRITICAL else count
 
     def count_live(*, servers: bool) -> int | None:
         found = members()
@@ -176,6 +180,7 @@ def watch_state(datacenter: str, store: Callable[[], Store | None], members: Cal
         STATE.watch(f"state.{name}", partial(records, table), datacenter=datacenter)
     for status in HealthStatus:
         CHECKS_BY_STATUS.labels(status.value).set_function(partial(checks, status))
+    CHECKS_BY_STATUS.labels("maintenance").set_function(in_maintenance)
     STATE.watch("members.clients", partial(count_live, servers=False), datacenter=datacenter)
     STATE.watch("members.servers", partial(count_live, servers=True), datacenter=datacenter)
 

@@ -27,6 +27,13 @@ DNS = "rostra_dns_answers_total,rcode=NOERROR 0+100; rostra_dns_answers_total,rc
 SLOWED = "rostra_catalog_agentless_slowed_seconds_total"
 EXPIRED, INSTANCES = "rostra_catalog_agentless_expired_checks_total", "rostra_catalog_agentless_instances"
 FAILURES = "rostra_rpc_failures_total,code="
+OMITTED = "rostra_services_omitted"
+
+
+def web(server: str = "a", *, gone: bool = False, **counts: int) -> str:
+    """The series of a service on one server. If it is ``gone``, they end five minutes before the evaluation."""
+    start, ending = f"rostra_service_instances,service=web,instance={server}", f"x{MINUTES - 6} stale" if gone else ""
+    return "; ".join(f"{start},status={each} {counts.get(each, 0)}{ending}" for each in ("passing", "warning", "critical", "maintenance"))
 
 
 def troubles(*, critical: bool) -> list[str]:
@@ -65,9 +72,29 @@ CASES: dict[str, tuple[list[str], list[str]]] = {
         ["rostra_gossip_failed,group=serf_lan 1"],
         ["rostra_gossip_failed,group=serf_lan 0; rostra_gossip_failed,group=serf_wan 1"],
     ),
+    "RostraServiceDown": (
+        [
+            web(critical=1),
+            web(critical=1, maintenance=2),
+            f"{web(critical=1)}; {web('b', passing=1)}; {web('a,service=other', passing=1)}",
+            f"{web(passing=1, gone=True)}; {OMITTED} 0; {OMITTED},instance=b NaN",
+            f"{web(critical=1, gone=True)}; {OMITTED} 0",
+        ],
+        [
+            f"{web(passing=1, critical=3)}; {OMITTED} 0",
+            web(warning=1, critical=1),
+            f"{web(maintenance=2)}; {OMITTED} 0",
+            f"{web(maintenance=1, gone=True)}; {OMITTED} 0",
+            f"{web(passing=1, gone=True)}; {OMITTED} NaN",
+            f"{web(passing=1, gone=True)}; {OMITTED} 1",
+            f"{web(passing=1, gone=True)}; {web('b', passing=1)}; {OMITTED},instance=b 0",
+            f"rostra_service_instances,service=web,status=maintenance 0x20 stale; {OMITTED} 0",
+        ],
+    ),
+    "RostraServicesUnknown": ([f"{OMITTED} NaN", f"{OMITTED} 3"], [f"{OMITTED} 0; {OMITTED},instance=b NaN", "up 1"]),
     "RostraChecksCritical": (
         [f"{CHECKS},status=critical 1; {CHECKS},status=critical,instance=b NaN"],
-        [f"{CHECKS},status=critical 0; {CHECKS},status=passing 5"],
+        [f"{CHECKS},status=critical 0; {CHECKS},status=passing 5; {CHECKS},status=maintenance 2"],
     ),
     "RostraChecksNotRun": (
         ["rostra_catalog_unrun_checks_count 2; rostra_catalog_unrun_checks_count,instance=b NaN"],

@@ -125,6 +125,34 @@ def test_every_metric_of_the_rules_exists(scraped: Scraped) -> None:
     assert [rule["name"] for group in scraped.get("rules")["groups"] for rule in group["rules"]] == list(RULES)
 
 
+@pytest.mark.parametrize("name", ["billing", 'a "b" \\n\n{c}\r\t#é'])
+def test_the_rules_name_a_service_that_is_down_but_not_one_in_maintenance(scraped: Scraped, name: str) -> None:
+    def shows(status: str, *alerts: str) -> None:
+        def is_so() -> bool:
+            found = scraped.get("query", query=f'rostra_service_instances{{status="{status}"}} == 1')["result"]
+            assert (name in {each["metric"]["service"] for each in found}) == bool(status)
+            assert scraped.alerts() & {"RostraServiceDown", "RostraChecksCritical", "RostraServicesUnknown"} == set(alerts)
+            down = scraped.get("query", query=RULES["RostraServiceDown"]["expr"])["result"]
+            return [each["metric"]["service"] for each in down] == [name] * bool(alerts)
+
+        eventually(is_so, SOON_S, f"{status}: {alerts}")
+
+    def register(status: str) -> None:
+        api.register("host", "10.0.0.2", Service={"ID": "a", "Service": name}, Check={"Name": "a", "ServiceID": "a", "Status": status})
+
+    api = scraped.node.api
+    register("passing")
+    shows("passing")
+    api.deregister("host")
+    shows("", "RostraServiceDown")
+    register("critical")
+    shows("critical", "RostraServiceDown", "RostraChecksCritical")
+    api.register("host", "10.0.0.2", Check={"Name": "_node_maintenance", "Status": "critical"})
+    shows("maintenance")
+    api.deregister("host")
+    shows("")
+
+
 def test_the_rules_see_a_critical_check_and_a_dead_process(scraped: Scraped) -> None:
     of_the_machine = {
         "RostraDiskLow",
@@ -141,6 +169,7 @@ def test_the_rules_see_a_critical_check_and_a_dead_process(scraped: Scraped) -> 
 
     eventually(lambda: are("RostraNoServerMayFail"), SOON_S, "one server is all that is wrong")
     scraped.node.api.put("/v1/agent/check/register", {"Name": "late", "TTL": "1h"}).raise_for_status()
-    eventually(lambda: are("RostraNoServerMayFail", "RostraChecksCritical"), SOON_S, "the check is seen")
+    # The check is the node's, so it also fails the only instance of the service "consul".
+    eventually(lambda: are("RostraNoServerMayFail", "RostraChecksCritical", "RostraServiceDown"), SOON_S, "the check is seen")
     scraped.node.running["consensus"].kill()
     eventually(lambda: scraped.alerts() >= {"RostraProcessDown", "RostraNoLeader"}, SOON_S, "the dead process is seen")

@@ -41,6 +41,7 @@ def gateway_settings(settings: Settings, identity: Identity) -> GatewaySettings:
         https_port=settings.ports.https,
         datacenter=identity.datacenter,
         node_name=identity.name,
+        is_server=identity.server,
         acl_default_policy=settings.acl.default_policy if settings.acl.enabled else "allow",
         acl_report_only=settings.acl.report_only,
         is_secure_cluster=settings.admission.is_on,

@@ -28,6 +28,8 @@ FIELDS_PER_MOVE: Final = 4
 ABSENT: Final = 0
 """The state of something that does not exist. All other states are values of ``State``."""
 _PASSING: Final = int(State.PASSING)
+_CRITICAL: Final = int(State.CRITICAL)
+_MAINTENANCE: Final = int(State.MAINTENANCE)
 
 
 class EffectKind(enum.IntEnum):
@@ -93,6 +95,12 @@ class FailingChecks:
     def owners(self) -> list[Key]:
         """Returns the services and nodes that have checks which are not passing."""
         return list(self._states)
+
+    def count_in_maintenance(self) -> int:
+        """Returns the number of critical checks on nodes and instances in maintenance, including the maintenance checks themselves."""
+        nodes = {node for (node, service_id), states in self._states.items() if _MAINTENANCE in states and not service_id}
+        covered = (states for owner, states in self._states.items() if _MAINTENANCE in states or owner[0] in nodes)
+        return sum(states.get(_CRITICAL, 0) + states.get(_MAINTENANCE, 0) for states in covered)
 
     def among(self, keys: Iterable[Key]) -> list[Key]:
         """Returns those of the given instances that are not passing."""

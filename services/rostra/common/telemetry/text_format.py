@@ -41,7 +41,7 @@ def _heading(name: str, kind: str, description: str) -> str:
 @lru_cache(CACHE_SIZE)
 def _series(name: str, *labels: tuple[str, str]) -> str:
     name = _NOT_IN_NAME.sub("_", name)
-    pairs = ",".join(f"{key}={_quoted(value)}" for key, value in sorted(labels))
+    pairs = ",".join(f"{key}={quoted(value)}" for key, value in sorted(labels))
     return f"{name}{{{pairs}}}" if labels else name
 
 
@@ -50,7 +50,8 @@ def _number(value: float) -> str:
     return str(floatToGoString(value))  # type: ignore[no-untyped-call]
 
 
-def _quoted(text: str) -> str:
+def quoted(text: str) -> str:
+    """Returns a label's value, escaped and in quotes."""
     return '"' + _escaped(text).replace('"', r"\"") + '"'
 
 

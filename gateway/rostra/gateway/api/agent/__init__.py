@@ -1,6 +1,7 @@
 """The endpoints that concern the agent that receives the request.
 
 ``agent``           the agent itself, with the JSON of its ``members`` and ``metrics``
+``service_metrics`` the health of each service, for Prometheus
 ``local``           services and checks of this agent
 ``ca_roots``        the CA certificates: ``/v1/connect/ca/roots``
 ``events``          ``/v1/event``

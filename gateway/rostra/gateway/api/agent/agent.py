@@ -4,12 +4,14 @@ to no node.
 https://developer.hashicorp.com/consul/api-docs/agent
 """
 
+import asyncio
 from collections.abc import Mapping, Sequence
-from functools import partial
+from functools import cached_property, partial
 from typing import Any, Final
 
 import msgspec
 
+from rostra.common import first_use
 from rostra.common.access.levels import Level, Resource
 from rostra.common.access.operations import GossipOperation
 from rostra.common.filters import MEMBER, compile_filter
@@ -18,9 +20,9 @@ from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.members import Member
 from rostra.common.model.processes import ProcessState
 from rostra.common.role_clients.gossip import LAN, WAN
-from rostra.common.telemetry.consul_names import NO_OTHERS, exposition
+from rostra.common.telemetry.consul_names import NO_OTHERS, OtherMetrics, exposition
 from rostra.common.telemetry.metrics import TEXT_FORMAT
-from rostra.errors import NotFound
+from rostra.errors import NotFound, Unavailable
 from rostra.gateway.api.agent.members import MemberRecord, member_record, own_record
 from rostra.gateway.api.agent.metrics import comes_from_prometheus, metrics_record
 from rostra.gateway.api.base.endpoint_group import EndpointGroup
@@ -33,6 +35,7 @@ from rostra.gateway.http.request import Request, is_set, required_flag
 from rostra.gateway.http.response import DONE, FILTERED, TEXT, VARY, HttpError, HttpResponse, StreamedResponse
 from rostra.version import CONSUL_VERSION, VERSION, as_consul
 from rostra.views.access.callers import current_caller
+lazy from rostra.gateway.api.agent.service_metrics import ServiceMetrics
 
 LOG_LEVELS: Final = {
     "trace": "trace",
@@ -163,10 +166,27 @@ class AgentEndpoints(EndpointGroup):
 
     async def metrics(self, request: Request) -> HttpResponse:
         """Returns the metrics. The Prometheus format is always available, because it costs nothing until it is requested."""
-        others = await self._backends.other_metrics() if self._backends.other_metrics is not None else NO_OTHERS
         if request.parameters.get("format") == "prometheus" or comes_from_prometheus(request):
-            return HttpResponse(200, ((b"Content-Type", TEXT_FORMAT.encode()), VARY), exposition(others))
-        return self._json(request, metrics_record(others))
+            others, services = await asyncio.gather(self._other_metrics(), self._service_text(request))
+            return HttpResponse(200, ((b"Content-Type", TEXT_FORMAT.encode()), VARY), exposition(others) + services)
+        return self._json(request, metrics_record(await self._other_metrics()))
+
+    async def _other_metrics(self) -> OtherMetrics:
+        return await self._backends.other_metrics() if self._backends.other_metrics is not None else NO_OTHERS
+
+    async def _service_text(self, request: Request) -> bytes:
+        """Returns the health of each service. Only servers export it, because each of thousands of clients would repeat it."""
+        if not self._settings.is_server:
+            return b""
+        try:
+            await first_use.load("the metrics of services", "rostra.gateway.api.agent.service_metrics")
+        except Unavailable:
+            return b""  # an agent that is out of file descriptors, or was upgraded, must still show its other metrics
+        return await self._service_metrics.text(request.permissions.caller)
+
+    @cached_property
+    def _service_metrics(self) -> ServiceMetrics:
+        return ServiceMetrics(self._backends.console.of(""))
 
     async def set_token(self, request: Request) -> HttpResponse:
         """https://developer.hashicorp.com/consul/api-docs/agent#update-acl-tokens"""
