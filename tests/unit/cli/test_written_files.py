@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from rostra.cli.commands.rotate_token import TokenFile
+from rostra.cli.acl.token_file import TokenFile
 from rostra.cli.files import FOR_OWNER, replacing, write_new
 from rostra.errors import Unavailable
 from tests.unit.common.recorded_disk import disk  # noqa: F401

@@ -9,31 +9,23 @@ The file always contains a working token. A comment in it records the next step,
 5. Remove the comment.
 """
 
-import contextlib
-import json
-import os
-import re
 import shlex
 import uuid
-from collections.abc import Generator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
 from rostra.cli.acl.objects import TOKENS, AccessObjects, Object
-from rostra.cli.files import write_atomically
+from rostra.cli.acl.token_file import TO_CREATE, TO_DELETE, TOKEN_LINE_PREFIX, TokenFile, token_file_lock, token_of, with_token
 from rostra.cli.flags import Namespace, Parser, add_http_flags
-from rostra.cli.http_api import FORBIDDEN, Api, Refused
+from rostra.cli.http_api import Api
 from rostra.cli.output import print_line
-from rostra.common.files.locks import Taken, lock_file
-from rostra.errors import BadRequest, Conflict
+from rostra.errors import BadRequest
 
 MANAGEMENT_POLICY: Final = "00000000-0000-0000-0000-000000000001"
 CONFIGURED_DESCRIPTION: Final = "Master Token"
 """The description of a token that the leader has created from its configuration."""
 DEFAULT_FILE: Final = "admin.env"
-TOKEN_LINE_PREFIX: Final = "export CONSUL_HTTP_TOKEN="  # noqa: S105 (the start of a line)
-TO_CREATE: Final = "# rostra rotate token has yet to create this secret: "
-TO_DELETE: Final = "# rostra rotate token has yet to delete the token with this accessor ID: "
 COPIED_FIELDS: Final = ("Description", "Name", "Local", "ExpirationTime", "Policies", "Roles", "ServiceIdentities", "NodeIdentities",
                "TemplatedPolicies")  # fmt: skip
 """The fields that the new token copies from the old one."""
@@ -114,61 +106,3 @@ def _delete(options: Namespace, file: TokenFile) -> None:
             tokens.delete(old)
         print_line(f"Deleted the old token {old}")
     file.write(secret, "")
-
-
-def with_token(options: Namespace, secret: str) -> Api:
-    """Returns a client for the same agent that uses only this token."""
-    environ = {name: value for name, value in os.environ.items() if not name.startswith("CONSUL_HTTP_TOKEN")}
-    return Api(Namespace(**{**vars(options), "token": secret, "token_file": ""}), environ)
-
-
-def token_of(api: Api) -> Object | None:
-    """Returns the record of the client's token, or None if it has no token or the cluster does not know it. Other failures raise an
-    error."""
-    if not api.has_token:
-        return None
-    try:
-        token: Object = json.loads(api.request("GET", "/v1/acl/token/self", "reading the token").body)
-    except Refused as refused:
-        if refused.code == FORBIDDEN and "not found" in refused.reason:
-            return None
-        raise
-    return token
-
-
-@contextlib.contextmanager
-def token_file_lock(path: Path) -> Generator[None]:
-    """Prevents concurrent changes of a token file. It locks a separate file, because the token file itself is replaced."""
-    try:
-        descriptor = lock_file(path.with_name(f".{path.name}.lock"))
-    except Taken as taken:
-        raise Conflict(f"The token in {path} is being replaced by {taken}: wait until it has finished") from None
-    try:
-        yield
-    finally:
-        os.close(descriptor)
-
-
-class TokenFile:
-    """A shell script that exports the token, such as ``admin.env``. Its other lines are preserved."""
-
-    def __init__(self, path: Path) -> None:
-        self.path = path
-        self._lines = path.read_text("utf-8-sig", errors="surrogateescape").splitlines() if path.exists() else []
-        if any(line.strip() for line in self._lines) and not self.value(TOKEN_LINE_PREFIX):
-            raise BadRequest(f"-file {path}: it has no line {TOKEN_LINE_PREFIX}SECRET", field="file")
-
-    def value(self, prefix: str) -> str:
-        """Returns the secret or ID in the last line that starts with this prefix, or an empty string if there is none."""
-        found = (re.fullmatch(rf"""{re.escape(prefix)}(["']?)([!#-&(-~]+)\1\s*""", line) for line in reversed(self._lines))
-        return next((each[2] for each in found if each), "")
-
-    def write(self, secret: str, comment: str) -> None:
-        """Durably writes the token and an optional comment. The file keeps its owner, which may be the agent's user."""
-        others = [line for line in self._lines if not line.startswith((TOKEN_LINE_PREFIX, TO_CREATE, TO_DELETE))]
-        self._lines = [*others, TOKEN_LINE_PREFIX + shlex.quote(secret), *([comment] if comment else [])]
-        target = self.path.resolve()
-        before = target.stat() if target.exists() else None
-        write_atomically(target, "".join(f"{line}\n" for line in self._lines).encode(errors="surrogateescape"))
-        if before is not None and os.geteuid() == 0:
-            os.chown(target, before.st_uid, before.st_gid)

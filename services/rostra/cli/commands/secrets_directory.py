@@ -16,8 +16,8 @@ lazy import asyncio
 
 from msgspec.structs import replace
 
+from rostra.cli.acl.token_file import TO_CREATE, TO_DELETE, TOKEN_LINE_PREFIX, TokenFile, token_file_lock, token_of, with_token
 from rostra.cli.commands.rotate import PATH
-from rostra.cli.commands.rotate_token import TO_CREATE, TO_DELETE, TOKEN_LINE_PREFIX, TokenFile, token_file_lock, token_of, with_token
 from rostra.cli.files import write_atomically
 from rostra.cli.flags import Namespace
 from rostra.cli.http_api import Api

@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from rostra.cli.acl.token_file import TO_CREATE, TOKEN_LINE_PREFIX
 from rostra.cli.commands import secrets_directory
-from rostra.cli.commands.rotate_token import TO_CREATE, TOKEN_LINE_PREFIX
 from rostra.cli.commands.secrets_directory import SecretsDirectory, current_servers
 
 RUNNING = ("10.0.0.1:8303", "[fd00::2]:8303")
