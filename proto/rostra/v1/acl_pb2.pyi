@@ -361,6 +361,8 @@ class AclToken(_message.Message):
     INVITATION_FIELD_NUMBER: _builtins.int
     MEMBERSHIP_FIELD_NUMBER: _builtins.int
     ACCOUNT_FIELD_NUMBER: _builtins.int
+    REPLACES_FIELD_NUMBER: _builtins.int
+    REPLACED_DIGESTS_FIELD_NUMBER: _builtins.int
     accessor_id: _builtins.str
     """UUID that identifies the token but grants no access. It can be specified when the token is created."""
     secret_id: _builtins.str
@@ -374,7 +376,7 @@ class AclToken(_message.Message):
     create_time_ns: _builtins.int
     """Nanoseconds since 1970. Set by the server."""
     expiration_time_ns: _builtins.int
-    """Nanoseconds since 1970, 1 minute to 24 hours after the creation; 0: never. It never changes."""
+    """Nanoseconds since 1970, 1 minute to 24 hours after the creation; 0: never. It changes only if the token has been replaced."""
     auth_method: _builtins.str
     """Name of the auth method that issued the token. Rejected in SetAclRecord."""
     create_index: _builtins.int
@@ -387,6 +389,8 @@ class AclToken(_message.Message):
     """Free text; it need not be unique."""
     account: _builtins.str
     """The user who logged in, as ISSUER#SUB; empty: none. Set by the server."""
+    replaces: _builtins.str
+    """Accessor ID of the token that this one replaces; empty: none. It can be specified when the token is created, and never changes."""
     @_builtins.property
     def policies(self) -> _containers.RepeatedCompositeFieldContainer[Global___AclLink]:
         """Its policies."""
@@ -415,6 +419,10 @@ class AclToken(_message.Message):
     def membership(self) -> Global___AclMembership:
         """Set if the token is the credential of an admitted node. Set by the server."""
 
+    @_builtins.property
+    def replaced_digests(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """Digests of the secrets of that token and of those before it, the oldest first. Set by the server."""
+
     def __init__(
         self,
         *,
@@ -437,10 +445,12 @@ class AclToken(_message.Message):
         invitation: Global___AclInvitation | None = ...,
         membership: Global___AclMembership | None = ...,
         account: _builtins.str = ...,
+        replaces: _builtins.str = ...,
+        replaced_digests: _abc.Iterable[_builtins.bytes] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["invitation", b"invitation", "membership", b"membership"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accessor_id", b"accessor_id", "account", b"account", "auth_method", b"auth_method", "create_index", b"create_index", "create_time_ns", b"create_time_ns", "description", b"description", "expiration_time_ns", b"expiration_time_ns", "invitation", b"invitation", "local", b"local", "membership", b"membership", "modify_index", b"modify_index", "name", b"name", "node_identities", b"node_identities", "origin", b"origin", "policies", b"policies", "roles", b"roles", "secret_id", b"secret_id", "service_identities", b"service_identities", "templated_policies", b"templated_policies"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accessor_id", b"accessor_id", "account", b"account", "auth_method", b"auth_method", "create_index", b"create_index", "create_time_ns", b"create_time_ns", "description", b"description", "expiration_time_ns", b"expiration_time_ns", "invitation", b"invitation", "local", b"local", "membership", b"membership", "modify_index", b"modify_index", "name", b"name", "node_identities", b"node_identities", "origin", b"origin", "policies", b"policies", "replaced_digests", b"replaced_digests", "replaces", b"replaces", "roles", b"roles", "secret_id", b"secret_id", "service_identities", b"service_identities", "templated_policies", b"templated_policies"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2141,3 +2151,184 @@ class ExplainAclResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ExplainAclResponse: _TypeAlias = ExplainAclResponse  # noqa: Y015
+
+@_typing.final
+class ListTokenUsesRequest(_message.Message):
+    """ListTokenUsesRequest identifies a token."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    ACCESSOR_ID_FIELD_NUMBER: _builtins.int
+    accessor_id: _builtins.str
+    """Accessor ID of the token."""
+    @_builtins.property
+    def header(self) -> _common_pb2.RequestHeader:
+        """Datacenter, trace."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.RequestHeader | None = ...,
+        accessor_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accessor_id", b"accessor_id", "header", b"header"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListTokenUsesRequest: _TypeAlias = ListTokenUsesRequest  # noqa: Y015
+
+@_typing.final
+class ListTokenUsesResponse(_message.Message):
+    """ListTokenUsesResponse contains what depends on the token."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    USES_FIELD_NUMBER: _builtins.int
+    OMITTED_FIELD_NUMBER: _builtins.int
+    IS_REPLACED_FIELD_NUMBER: _builtins.int
+    omitted: _builtins.int
+    """The number of further uses."""
+    is_replaced: _builtins.bool
+    """Whether another token has replaced this one. Agents then keep their registrations without it."""
+    @_builtins.property
+    def uses(self) -> _containers.RepeatedCompositeFieldContainer[Global___TokenUse]:
+        """At most 1,000 uses: first the renewals, then the unknown ones, then the registrations."""
+
+    def __init__(
+        self,
+        *,
+        uses: _abc.Iterable[Global___TokenUse] | None = ...,
+        omitted: _builtins.int = ...,
+        is_replaced: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_replaced", b"is_replaced", "omitted", b"omitted", "uses", b"uses"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListTokenUsesResponse: _TypeAlias = ListTokenUsesResponse  # noqa: Y015
+
+@_typing.final
+class TokenUse(_message.Message):
+    """TokenUse is an instance or a session that depends on a token, or may do so."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KIND_FIELD_NUMBER: _builtins.int
+    NODE_FIELD_NUMBER: _builtins.int
+    SERVICE_ID_FIELD_NUMBER: _builtins.int
+    SESSION_ID_FIELD_NUMBER: _builtins.int
+    kind: _builtins.str
+    """"renewal": it fails without the token, which sends its heartbeats or renewals. "registration": an agent has registered it with the
+    token. "unknown": its agent did not respond, or the leader has not seen a heartbeat yet.
+    """
+    node: _builtins.str
+    """Name of the node."""
+    service_id: _builtins.str
+    """ID of the instance; empty for a session."""
+    session_id: _builtins.str
+    """ID of the session; empty for an instance."""
+    def __init__(
+        self,
+        *,
+        kind: _builtins.str = ...,
+        node: _builtins.str = ...,
+        service_id: _builtins.str = ...,
+        session_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "node", b"node", "service_id", b"service_id", "session_id", b"session_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TokenUse: _TypeAlias = TokenUse  # noqa: Y015
+
+@_typing.final
+class ReportTokenUsesRequest(_message.Message):
+    """ReportTokenUsesRequest contains the tokens of all instances of a node."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    NODE_FIELD_NUMBER: _builtins.int
+    INSTANCES_FIELD_NUMBER: _builtins.int
+    node: _builtins.str
+    """Name of the node."""
+    @_builtins.property
+    def header(self) -> _common_pb2.RequestHeader:
+        """Datacenter, trace."""
+
+    @_builtins.property
+    def instances(self) -> _containers.RepeatedCompositeFieldContainer[Global___InstanceTokens]:
+        """Its instances."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.RequestHeader | None = ...,
+        node: _builtins.str = ...,
+        instances: _abc.Iterable[Global___InstanceTokens] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "instances", b"instances", "node", b"node"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReportTokenUsesRequest: _TypeAlias = ReportTokenUsesRequest  # noqa: Y015
+
+@_typing.final
+class InstanceTokens(_message.Message):
+    """InstanceTokens identifies the tokens of one instance by the digests of their secrets."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICE_ID_FIELD_NUMBER: _builtins.int
+    REGISTERED_WITH_FIELD_NUMBER: _builtins.int
+    RENEWED_WITH_FIELD_NUMBER: _builtins.int
+    service_id: _builtins.str
+    """ID of the instance."""
+    @_builtins.property
+    def registered_with(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """The tokens with which the agent registers the instance and its checks."""
+
+    @_builtins.property
+    def renewed_with(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """The tokens without which a check of the instance would fail."""
+
+    def __init__(
+        self,
+        *,
+        service_id: _builtins.str = ...,
+        registered_with: _abc.Iterable[_builtins.bytes] | None = ...,
+        renewed_with: _abc.Iterable[_builtins.bytes] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["registered_with", b"registered_with", "renewed_with", b"renewed_with", "service_id", b"service_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___InstanceTokens: _TypeAlias = InstanceTokens  # noqa: Y015
+
+@_typing.final
+class ReportTokenUsesResponse(_message.Message):
+    """ReportTokenUsesResponse confirms that the leader has the report."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReportTokenUsesResponse: _TypeAlias = ReportTokenUsesResponse  # noqa: Y015

@@ -60,6 +60,16 @@ class AclServiceStub:
                 request_serializer=rostra_dot_v1_dot_acl__pb2.CloneAclTokenRequest.SerializeToString,
                 response_deserializer=rostra_dot_v1_dot_acl__pb2.CloneAclTokenResponse.FromString,
                 _registered_method=True)
+        self.ListTokenUses = channel.unary_unary(
+                '/rostra.v1.AclService/ListTokenUses',
+                request_serializer=rostra_dot_v1_dot_acl__pb2.ListTokenUsesRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_acl__pb2.ListTokenUsesResponse.FromString,
+                _registered_method=True)
+        self.ReportTokenUses = channel.unary_unary(
+                '/rostra.v1.AclService/ReportTokenUses',
+                request_serializer=rostra_dot_v1_dot_acl__pb2.ReportTokenUsesRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_acl__pb2.ReportTokenUsesResponse.FromString,
+                _registered_method=True)
         self.CreateInvitation = channel.unary_unary(
                 '/rostra.v1.AclService/CreateInvitation',
                 request_serializer=rostra_dot_v1_dot_acl__pb2.CreateInvitationRequest.SerializeToString,
@@ -163,6 +173,21 @@ class AclServiceServicer:
 
     def CloneAclToken(self, request, context):
         """CloneAclToken creates a token with the links and the expiration time of another one.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListTokenUses(self, request, context):
+        """ListTokenUses returns the instances and sessions that depend on a token, also shortly after its deletion. It queries the agents, and
+        can take 5 s.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ReportTokenUses(self, request, context):
+        """ReportTokenUses reports the tokens of a node's instances to the leader. Its agent calls this method when it is notified through gossip.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -291,6 +316,16 @@ def add_AclServiceServicer_to_server(servicer, server):
                     servicer.CloneAclToken,
                     request_deserializer=rostra_dot_v1_dot_acl__pb2.CloneAclTokenRequest.FromString,
                     response_serializer=rostra_dot_v1_dot_acl__pb2.CloneAclTokenResponse.SerializeToString,
+            ),
+            'ListTokenUses': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListTokenUses,
+                    request_deserializer=rostra_dot_v1_dot_acl__pb2.ListTokenUsesRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_acl__pb2.ListTokenUsesResponse.SerializeToString,
+            ),
+            'ReportTokenUses': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReportTokenUses,
+                    request_deserializer=rostra_dot_v1_dot_acl__pb2.ReportTokenUsesRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_acl__pb2.ReportTokenUsesResponse.SerializeToString,
             ),
             'CreateInvitation': grpc.unary_unary_rpc_method_handler(
                     servicer.CreateInvitation,
@@ -494,6 +529,60 @@ class AclService:
             '/rostra.v1.AclService/CloneAclToken',
             rostra_dot_v1_dot_acl__pb2.CloneAclTokenRequest.SerializeToString,
             rostra_dot_v1_dot_acl__pb2.CloneAclTokenResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListTokenUses(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.AclService/ListTokenUses',
+            rostra_dot_v1_dot_acl__pb2.ListTokenUsesRequest.SerializeToString,
+            rostra_dot_v1_dot_acl__pb2.ListTokenUsesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReportTokenUses(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.AclService/ReportTokenUses',
+            rostra_dot_v1_dot_acl__pb2.ReportTokenUsesRequest.SerializeToString,
+            rostra_dot_v1_dot_acl__pb2.ReportTokenUsesResponse.FromString,
             options,
             channel_credentials,
             insecure,

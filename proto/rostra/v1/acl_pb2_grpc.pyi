@@ -47,6 +47,12 @@ class AclServiceStub:
     """SetAclRecord creates a record, or replaces one as a whole. A refused write changes nothing."""
     CloneAclToken: _grpc.UnaryUnaryMultiCallable[_acl_pb2.CloneAclTokenRequest, _acl_pb2.CloneAclTokenResponse]
     """CloneAclToken creates a token with the links and the expiration time of another one."""
+    ListTokenUses: _grpc.UnaryUnaryMultiCallable[_acl_pb2.ListTokenUsesRequest, _acl_pb2.ListTokenUsesResponse]
+    """ListTokenUses returns the instances and sessions that depend on a token, also shortly after its deletion. It queries the agents, and
+    can take 5 s.
+    """
+    ReportTokenUses: _grpc.UnaryUnaryMultiCallable[_acl_pb2.ReportTokenUsesRequest, _acl_pb2.ReportTokenUsesResponse]
+    """ReportTokenUses reports the tokens of a node's instances to the leader. Its agent calls this method when it is notified through gossip."""
     CreateInvitation: _grpc.UnaryUnaryMultiCallable[_acl_pb2.CreateInvitationRequest, _acl_pb2.CreateInvitationResponse]
     """CreateInvitation creates a token with which machines can join a secure cluster. ListAclRecords lists invitations, and DeleteAclRecord
     revokes one.
@@ -103,6 +109,12 @@ class AclServiceAsyncStub(AclServiceStub):
     """SetAclRecord creates a record, or replaces one as a whole. A refused write changes nothing."""
     CloneAclToken: _aio.UnaryUnaryMultiCallable[_acl_pb2.CloneAclTokenRequest, _acl_pb2.CloneAclTokenResponse]  # type: ignore[assignment]
     """CloneAclToken creates a token with the links and the expiration time of another one."""
+    ListTokenUses: _aio.UnaryUnaryMultiCallable[_acl_pb2.ListTokenUsesRequest, _acl_pb2.ListTokenUsesResponse]  # type: ignore[assignment]
+    """ListTokenUses returns the instances and sessions that depend on a token, also shortly after its deletion. It queries the agents, and
+    can take 5 s.
+    """
+    ReportTokenUses: _aio.UnaryUnaryMultiCallable[_acl_pb2.ReportTokenUsesRequest, _acl_pb2.ReportTokenUsesResponse]  # type: ignore[assignment]
+    """ReportTokenUses reports the tokens of a node's instances to the leader. Its agent calls this method when it is notified through gossip."""
     CreateInvitation: _aio.UnaryUnaryMultiCallable[_acl_pb2.CreateInvitationRequest, _acl_pb2.CreateInvitationResponse]  # type: ignore[assignment]
     """CreateInvitation creates a token with which machines can join a secure cluster. ListAclRecords lists invitations, and DeleteAclRecord
     revokes one.
@@ -186,6 +198,24 @@ class AclServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_acl_pb2.CloneAclTokenResponse, _abc.Awaitable[_acl_pb2.CloneAclTokenResponse]]:
         """CloneAclToken creates a token with the links and the expiration time of another one."""
+
+    @_abc_1.abstractmethod
+    def ListTokenUses(
+        self,
+        request: _acl_pb2.ListTokenUsesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_acl_pb2.ListTokenUsesResponse, _abc.Awaitable[_acl_pb2.ListTokenUsesResponse]]:
+        """ListTokenUses returns the instances and sessions that depend on a token, also shortly after its deletion. It queries the agents, and
+        can take 5 s.
+        """
+
+    @_abc_1.abstractmethod
+    def ReportTokenUses(
+        self,
+        request: _acl_pb2.ReportTokenUsesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_acl_pb2.ReportTokenUsesResponse, _abc.Awaitable[_acl_pb2.ReportTokenUsesResponse]]:
+        """ReportTokenUses reports the tokens of a node's instances to the leader. Its agent calls this method when it is notified through gossip."""
 
     @_abc_1.abstractmethod
     def CreateInvitation(

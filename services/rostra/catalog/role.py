@@ -120,6 +120,7 @@ from rostra.views.reader import CatalogWriter
 lazy from rostra.catalog.acl.leader import AccessLeader
 lazy from rostra.catalog.acl.replica import AccessReplica
 lazy from rostra.catalog.acl.servicer import AclServicer
+lazy from rostra.catalog.acl.token_uses import TokenUseFinder
 lazy from rostra.catalog.admission.link_provider import LinkProvider
 lazy from rostra.catalog.admission.member_sweep import MemberSweep
 lazy from rostra.catalog.admission.members import Members
@@ -335,10 +336,10 @@ class CatalogRole:
         self.in_process_lists = self.stream_servicer.lists.large_reads
         agentless, heartbeats = self._settings.agentless, self.stream_servicer.heartbeats
         self.console_servicer = ConsoleServicer(parts, lambda: self.members.members, heartbeats, agentless)
-        timers = VirtualTimers(agentless.check_update_interval_s, self._rng, time.time_ns)
+        self._virtual_timers = timers = VirtualTimers(agentless.check_update_interval_s, self._rng, time.time_ns)
         writes = OrderedWrites(self.writes, agentless)
         self.session_expiry = SessionExpiry(
-            parts, VirtualExpiry(timers, writes, heartbeats.presence), self._settings.session_ttl_multiplier
+            parts, VirtualExpiry(timers, writes, heartbeats.presence, self.access.has_ended), self._settings.session_ttl_multiplier
         )
         self.sessions_servicer = SessionServicer(parts, self.session_expiry, self.members, min_ttl_s=self._settings.session_ttl_min_s)
         self.agentless = Registry(
@@ -366,7 +367,8 @@ class CatalogRole:
         self.secrets = SecretsKeeper(parts, self.members, self._consensus, self._gossip, secrets) if secrets is not None else None
         if access is not None:
             self.access_leader = AccessLeader(parts, access)
-            self.acl_servicer = AclServicer(parts, access, self.access_leader, admissions=self.admissions, members=members)
+            uses = TokenUseFinder(parts, self._gossip.send_user_event, self.session_expiry, self._virtual_timers)
+            self.acl_servicer = AclServicer(parts, access, self.access_leader, uses, admissions=self.admissions, members=members)
             self.replica = AccessReplica(parts, access.replica) if access.replica is not None else None
             return
         surroundings = AgreementHooks(

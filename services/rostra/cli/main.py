@@ -130,7 +130,7 @@ CLIENTS = {
     "rotate backup-key": "Replace the backup encryption key",
     "rotate gossip-key": "Replace the gossip key while the cluster runs",
     "rotate status": "Show the progress of a gossip key or CA rotation",
-    "rotate token": "Replace the management token",
+    "rotate token": "Replace the token of a grant, or the management token",
     "rtt": "Estimate the round-trip time between two nodes",
     "secrets export": "Write the files of rostra init again, with the current secrets",
     "services deregister": "Deregister services from an agent",

@@ -23,7 +23,7 @@ Its entry point is ``rostra.agent.compose.local``.
 ``write_order``     orders the writes so that no failing instance appears healthy
 ``credentials``     the tokens that an entry is written with
 ``refusals``        when a refused entry is sent again, and which instances are removed because their failure was refused
-``tokens``          reports the services whose token no longer exists
+``tokens``          handles deleted and replaced tokens, and reports the tokens in use
 ``tags``            when the catalog's tags win over those of a registration
 ``node_refusal``    what the agent reports while another machine has its name or ID
 ``watched_writer``  notices when a refused change may be permitted now

@@ -98,6 +98,10 @@ class LocalState:
         """The keys that have changed since the last ``take_changes``."""
         self._tokens: dict[str, str] = {}
         """Secrets of the tokens that registered the entries, by key."""
+        self._heartbeat_tokens: dict[str, str] = {}
+        """The secret of the last heartbeat of each TTL check since its registration, by ID."""
+        self.gone_tokens: frozenset[str] = frozenset()
+        """The secrets of heartbeats whose token is known to no longer exist."""
         self._first_outputs: dict[str, bool] = {}
         """The checks for which no output was sent to the catalog since their registration, by ID. The value says whether there is an output
         yet."""
@@ -120,6 +124,7 @@ class LocalState:
         other._unclaimed_statuses = dict(self._unclaimed_statuses)
         other._changes = set()
         other._tokens = dict(self._tokens)
+        other._heartbeat_tokens = dict(self._heartbeat_tokens)
         other._first_outputs = dict(self._first_outputs)
         return other
 
@@ -406,9 +411,14 @@ class LocalState:
 
     # Status of checks
 
-    def update_ttl(self, check_id: str, status: HealthStatus, output: str, now: float) -> None:
+    def heartbeat_token(self, check: Check) -> str:
+        """Returns the secret of a TTL check's last heartbeat. Before the first one, returns that of its registration."""
+        return self._heartbeat_tokens.get(check.check_id, self.token(check))
+
+    def update_ttl(self, check_id: str, status: HealthStatus, output: str, now: float, token: str = "") -> None:
         """Records a heartbeat. Raises ``NotFound`` if the check does not exist or has no TTL."""
         check = rules.ttl_check(self.check(check_id), check_id)
+        self._heartbeat_tokens[check_id] = token
         output = rules.truncated_output(output, self.output_max_size(check))
         self._set_ttl_deadline(check_id, now + check.definition.ttl_s)
         self._set(check_id, status, output, now)
@@ -483,7 +493,8 @@ class LocalState:
             record = self._checks[check_id]
             if record.ttl_deadline is not None and record.ttl_deadline <= now:
                 self._checks[check_id] = replace(record, ttl_deadline=None)
-                self._set(check_id, HealthStatus.CRITICAL, rules.expired_output(record.check.output), now)
+                output = rules.expired_output(record.check.output, is_token_gone=self.heartbeat_token(record.check) in self.gone_tokens)
+                self._set(check_id, HealthStatus.CRITICAL, output, now)
         deadlines = (self._checks[check_id].ttl_deadline for check_id in self._ttl_checks)
         self._earliest_ttl_expiry = min((deadline for deadline in deadlines if deadline is not None), default=math.inf)
         self._update_aliases(now)
@@ -683,6 +694,7 @@ class LocalState:
             self._changes.add(node_service_key(record.check.service_id))  # it may no longer depend on a script
         self._aliases.pop(check_id, None)
         self._ttl_checks.pop(check_id, None)
+        self._heartbeat_tokens.pop(check_id, None)
         self._first_outputs.pop(check_id, None)
         self._spellings.remove(node_check_key(check_id), check_id)
         self._tokens.pop(node_check_key(check_id), None)

@@ -258,11 +258,11 @@ class LocalDriver:
             if not waiting and self._waiting.get(service_id) is waiting:
                 del self._waiting[service_id]
 
-    async def update_ttl(self, check_id: str, status: HealthStatus, output: str) -> float:
+    async def update_ttl(self, check_id: str, status: HealthStatus, output: str, token: str = "") -> float:
         """Records a heartbeat. Returns the seconds until the next one is due. Waits for the catalog as ``change`` does. Raises
         ``NotFound``."""
         now = asyncio.get_running_loop().time()
-        self.state.update_ttl(check_id, status, output, now)
+        self.state.update_ttl(check_id, status, output, now, token)
         check, left_s = self.state.check(check_id), self.state.ttl_left(check_id, now)
         assert check is not None
         assert left_s is not None

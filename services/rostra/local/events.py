@@ -13,6 +13,7 @@ from rostra.common.filters.events import matches
 from rostra.common.loop.time_slices import TimeSlice
 from rostra.common.model.events import PREFIX, Event, decode_event
 from rostra.common.model.maintenance import NOTICE, notice_for
+from rostra.common.model.token_replacement import USES_NOTICE, is_notified
 from rostra.common.role_clients.gossip import UserEvent
 from rostra.common.text.patterns import PatternError
 from rostra.errors import RostraError
@@ -53,10 +54,18 @@ class EventBatch(NamedTuple):
 
 class EventLog:
     """The events of this node, for any number of readers. ``on_notice`` is called if the leader announces, by an internal gossip event,
-    that someone has requested maintenance mode for this node through another agent."""
+    that someone has requested maintenance mode for this node through another agent. ``on_uses_notice`` is called if it requests the tokens
+    in use."""
 
-    def __init__(self, state: LocalState, gossip: Gossip, on_notice: Callable[[], None] = lambda: None) -> None:
+    def __init__(
+        self,
+        state: LocalState,
+        gossip: Gossip,
+        on_notice: Callable[[], None] = lambda: None,
+        on_uses_notice: Callable[[], None] = lambda: None,
+    ) -> None:
         self._on_notice = on_notice
+        self._on_uses_notice = on_uses_notice
         self._state = state
         self._gossip = gossip
         self._buffer = EventBuffer()
@@ -76,6 +85,8 @@ class EventLog:
         """Stores the event if it has Consul's format, is new, and is for this node. Then wakes its readers."""
         if name == NOTICE and payload == notice_for(self._state.node.name):
             self._on_notice()
+        if name == USES_NOTICE and is_notified(self._state.node.name, payload):
+            self._on_uses_notice()
         if not name.startswith(PREFIX):
             return
         try:

@@ -15,6 +15,7 @@ from rostra.common.files.write_behind import WriteBehindQueue
 from rostra.common.model.catalog import Node, Service
 from rostra.common.model.lag import Lag
 from rostra.common.net.client_tls import OwnTls
+from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.maintenance import MaintenanceClient
 from rostra.common.system import boot_id
 from rostra.errors import BadRequest, RostraError
@@ -32,6 +33,8 @@ from rostra.local.servicer import AgentServicer
 from rostra.local.storage import LocalStore
 from rostra.local.tags.file import TagFile
 from rostra.local.tokens.gone import GoneTokens
+from rostra.local.tokens.replaced import ReplacedTokenWriter
+from rostra.local.tokens.uses import TokenUseReports
 from rostra.local.ttl_states import TtlStates
 from rostra.local.watched_writer import WatchedWriter
 from rostra.views.access.callers import Callers
@@ -79,6 +82,7 @@ class LocalRole:
         agent: Agent,
         gossip: Gossip,
         servers: MaintenanceClient,
+        acl: AccessClient,
         rng: random.Random,
         tokens: OwnTokens | None = None,
         callers: Callers | None = None,
@@ -106,6 +110,8 @@ class LocalRole:
         self.state = state
         self._writes = WriteBehindQueue()
         schedule_write = self._writes.schedule
+        if callers is not None:
+            writer = WatchedWriter(writer, callers, self.permissions_changed)
         self._driver = LocalDriver(
             state=state,
             store=LocalStore(settings.directory, before_write),
@@ -118,7 +124,7 @@ class LocalRole:
             before_sync=before_sync,
             before_repair=before_repair,
             has_left=has_left,
-            writer=WatchedWriter(writer, callers, self.permissions_changed) if callers is not None else writer,
+            writer=ReplacedTokenWriter(writer, tokens) if tokens is not None else writer,
             rng=rng,
             check_update_interval_s=settings.check_update_interval_s,
             tokens=tokens,
@@ -126,11 +132,12 @@ class LocalRole:
         )
         self._feeds = [Feed(source, self._driver) for source in settings.sources]
         """One for each source. It runs the source and registers the services that it finds."""
-        self._gone_tokens = GoneTokens(state, tokens, callers) if callers is not None else None
+        self._gone_tokens = GoneTokens(state, tokens, callers, acl) if callers is not None else None
         """Reports in ``rostra status`` if a token in use no longer exists."""
         self._orders = MaintenanceOrders(self._driver, servers, tokens)
         """Executes the maintenance requests that were made for this node through other agents."""
-        self._events = EventLog(state, gossip, self._orders.on_announcement)
+        self._token_uses = TokenUseReports(state, tokens, acl)
+        self._events = EventLog(state, gossip, self._orders.on_announcement, self._token_uses.on_notice)
         self.event_servicer = EventServicer(self._events, callers)
         self.servicer = AgentServicer(self._driver, agent, tokens, callers, with_scripts=settings.enable_script_checks)
 
@@ -168,6 +175,7 @@ class LocalRole:
             group.create_task(self._driver.run(), name="local: driver")
             group.create_task(self._events.run(), name="local: events")
             group.create_task(self._orders.run(), name="local: orders")
+            group.create_task(self._token_uses.run(), name="local: tokens in use")
             if self._gone_tokens is not None:
                 group.create_task(self._gone_tokens.run(), name="local: deleted tokens")
             for feed in self._feeds:

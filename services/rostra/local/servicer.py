@@ -143,7 +143,7 @@ class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
             # that, or an election could let the TTL expire.
             guard = await self._guard(Level.WRITE if check is not None and check.status is not status else Level.READ)
         guard.require_on_check(self._driver.state, request.check_id, Level.WRITE)
-        ttl_s = await self._driver.update_ttl(request.check_id, status, request.output)
+        ttl_s = await self._driver.update_ttl(request.check_id, status, request.output, TOKEN.get())
         return agent_pb2.UpdateTtlResponse(ttl_ms=round(ttl_s * 1000))
 
     async def SetMaintenance(self, request: agent_pb2.SetMaintenanceRequest, context: Any) -> agent_pb2.SetMaintenanceResponse:

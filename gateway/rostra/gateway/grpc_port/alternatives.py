@@ -33,6 +33,7 @@ ALTERNATIVES: Final[Mapping[str, str]] = {
     "CatalogStreamService/TrackReplicas": "grpc.health.v1 on each replica",
     "MaintenanceService/FetchMaintenanceOrders": "MaintenanceService.OrderMaintenance",
     "MaintenanceService/ReportMaintenance": "MaintenanceService.OrderMaintenance",
+    "AclService/ReportTokenUses": "AclService.ListTokenUses",
     "AgentlessService/ChangeVirtualNode": "AgentService.RegisterService",
     "AgentlessService/SendHeartbeat": "AgentService.UpdateTtl",
     "AgentlessService/ReportReplica": "ConsoleService.CountUnrunChecks",

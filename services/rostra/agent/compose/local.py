@@ -20,6 +20,7 @@ from rostra.agent.node.sole_roles import wait_for_successor, wait_while_replaced
 from rostra.agent.tls.contexts import AgentTls
 from rostra.common.files.shared_directory import is_inside_consul_directory
 from rostra.common.model.servers import consul_service
+from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.role_clients.maintenance import MaintenanceClient
 from rostra.common.rpc.caller import TOKEN
@@ -61,6 +62,7 @@ def build(process: ProcessContext, members: GossipClient, views: Views, control:
         agent=control,
         gossip=members,
         servers=MaintenanceClient(views.servers),
+        acl=AccessClient(views.servers),
         rng=process.rng,
         tokens=process.tokens,
         callers=hub.callers,

@@ -2,6 +2,7 @@
 
 ``servicer``              AclService; ``lists`` builds its paged lists
 ``writes``                turns a client's record into a command; ``first_token`` validates an ACL bootstrap (no I/O)
+``token_uses``            finds the instances and sessions that depend on a token
 ``read_only``             the built-in policy that may read everything (no I/O)
 ``logins``                verifies the credentials presented to auth methods
 ``leader``                creates the built-in records, and removes expired tokens; ``expired_tokens`` decides when (no I/O)

@@ -24,6 +24,7 @@ from rostra.catalog.acl.first_token import REPEAT_WINDOW_NS, bootstrapped_token,
 from rostra.catalog.acl.leader import AccessLeader, may_be_configured
 from rostra.catalog.acl.lists import Filters, list_page
 from rostra.catalog.acl.primary import PrimaryWrites, in_primary
+from rostra.catalog.acl.token_uses import TokenUseFinder
 from rostra.catalog.acl.writes import AccessWriter, describe_login
 from rostra.catalog.admission.admissions import Admissions
 from rostra.catalog.admission.link_policies import refuse_widening
@@ -32,6 +33,7 @@ from rostra.catalog.admission.node_policies import checked_links, widening_warni
 from rostra.catalog.audit.lines import Change
 from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.catalog.authorization.access_reads import ResolvedToken, expand_token, find_record, resolve, with_link_names, without_secrets
+from rostra.catalog.authorization.sync_caller import require_agent_of
 from rostra.catalog.core.request_ids import derived_accessor_id
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.federation.datacenters import in_any_datacenter
@@ -75,6 +77,7 @@ from rostra.common.model.proto_access import (
     role_to_proto,
     token_to_proto,
 )
+from rostra.common.model.token_replacement import USES_WAIT_S, InstanceTokens
 from rostra.common.model.topics import ACCESS_TOPIC, Topic
 from rostra.common.role_clients.calls import response_of
 from rostra.common.rpc.caller import CLIENT, TOKEN, client_addresses
@@ -100,6 +103,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         parts: CatalogParts,
         settings: AccessSettings,
         access_leader: AccessLeader,
+        token_uses: TokenUseFinder,
         clock_ns: Callable[[], int] = time.time_ns,
         admissions: Admissions | None = None,
         members: Members | None = None,
@@ -107,6 +111,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         super().__init__(parts)
         self._admissions = admissions
         self._members = members
+        self._token_uses = token_uses
         self.primary = PrimaryWrites(parts, settings.replica)
         self._settings = settings
         self._node_name = parts.identity.name
@@ -182,6 +187,38 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         written = await self._write(command, request.header)
         assert isinstance(written, Token), "a clone is a token"
         return acl_pb2.CloneAclTokenResponse(token=token_to_proto(written))
+
+    @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
+    async def ListTokenUses(self, request: acl_pb2.ListTokenUsesRequest, context: Any) -> Any:
+        caller = await self._require(Level.READ, request.header)
+        for resource in (Resource.NODE, Resource.SERVICE, Resource.SESSION):  # a filtered list would look like a complete one
+            caller.require_all(resource, Level.READ, "")
+
+        async def find() -> acl_pb2.ListTokenUsesResponse:
+            found = await self._token_uses.find(request.accessor_id)
+            uses = [acl_pb2.TokenUse(**asdict(use)) for use in found.uses]
+            return acl_pb2.ListTokenUsesResponse(uses=uses, omitted=found.omitted, is_replaced=found.is_replaced)
+
+        async def call_leader(channel: aio.Channel) -> Any:
+            return await response_of(acl_pb2_grpc.AclServiceStub(channel).ListTokenUses(request, timeout=HOLD_S + USES_WAIT_S))
+
+        return await self._leader.run_on_leader(find, call_leader, timeout_s(request.header))
+
+    @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
+    async def ReportTokenUses(self, request: acl_pb2.ReportTokenUsesRequest, context: Any) -> Any:
+        require_agent_of(await self._reads.caller(request.header), request.node, self._state.store)
+
+        async def report() -> acl_pb2.ReportTokenUsesResponse:
+            instances = [
+                InstanceTokens(each.service_id, tuple(each.registered_with), tuple(each.renewed_with)) for each in request.instances
+            ]
+            self._token_uses.report(request.node, instances)
+            return acl_pb2.ReportTokenUsesResponse()
+
+        async def call_leader(channel: aio.Channel) -> Any:
+            return await response_of(acl_pb2_grpc.AclServiceStub(channel).ReportTokenUses(request, timeout=HOLD_S))
+
+        return await self._leader.run_on_leader(report, call_leader, timeout_s(request.header))
 
     @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
     async def CreateInvitation(self, request: acl_pb2.CreateInvitationRequest, context: Any) -> acl_pb2.CreateInvitationResponse:

@@ -39,6 +39,7 @@ _ESCAPED: Final = str.maketrans({letter: f"\\u{ord(letter):04x}" for letter in "
 """The characters that Go escapes in JSON."""
 MAX_META: Final = 4096
 """The maximum length of a login's metadata, in characters."""
+MAX_TIME_NS: Final = 2**63 - 1
 
 
 class AccessWriter:
@@ -54,7 +55,7 @@ class AccessWriter:
         self._new_secret = new_secret
 
     def command(self, record: AccessRecord, *, create: bool, ttl_ns: int = 0) -> SetAccess:
-        """Returns the command that stores the record. ``ttl_ns`` is the time until a new token expires."""
+        """Returns the command that stores the record. ``ttl_ns`` is the time until a new or a replaced token expires."""
         match record:
             case Policy():
                 return SetAccess(replace(record, id=self._record_id(record.id, "Policy", create), origin=""), create)
@@ -95,6 +96,8 @@ class AccessWriter:
             membership=None,
             policies=policies,
             roles=roles,
+            replaces="",
+            replaced_digests=(),
             create_time_ns=self._time_ns,
         )
         return SetAccess(new, create=True)
@@ -138,6 +141,8 @@ class AccessWriter:
             expiration_time_ns=self._expiration_ns(token.expiration_time_ns, ttl_ns),
             membership=None,
             account="",
+            replaces=token.replaces.lower(),
+            replaced_digests=(),
         )
 
     def _changed_token(self, token: Token, ttl_ns: int) -> Token:
@@ -147,8 +152,11 @@ class AccessWriter:
         elif self._tables.tokens.find(digest(token.accessor_id)) is not None:
             raise NotFound(f'Cannot find token "{HIDDEN}": this is the SecretID of a token, not its AccessorID')
         if ttl_ns:
-            raise BadRequest(f"Cannot change expiration time of {token.accessor_id}", field="ExpirationTTL")
-        return replace(token, accessor_id=token.accessor_id.lower(), membership=None, account="")  # the state machine keeps the stored ones
+            if ttl_ns < 0 or old is None or self._tables.tokens.successor(digest(old.secret_id)) is None:
+                raise BadRequest(f"Cannot change expiration time of {token.accessor_id}", field="ExpirationTTL")
+            token = replace(token, expiration_time_ns=min(self._time_ns + ttl_ns, MAX_TIME_NS))
+        # The state machine keeps the stored values of these fields.
+        return replace(token, accessor_id=token.accessor_id.lower(), membership=None, account="", replaces="", replaced_digests=())
 
     def _expiration_ns(self, expiration_ns: int, ttl_ns: int) -> int:
         """Returns when a new token expires, or 0 for never."""

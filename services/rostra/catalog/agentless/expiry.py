@@ -44,10 +44,12 @@ RETRY_S: Final = 1.0
 class VirtualExpiry:
     """Proposes a write for each expired timer. Implements ``LeaderTimers``.
 
-    ``presence`` tracks the gateway replicas, which relay the applications' heartbeats to the leader.
+    ``presence`` tracks the gateway replicas, which relay the applications' heartbeats to the leader. ``has_ended`` returns whether the
+    token with an accessor ID was deleted or has expired.
     """
 
-    def __init__(self, timers: VirtualTimers, writes: OrderedWrites, presence: ReplicaPresence) -> None:
+    def __init__(self, timers: VirtualTimers, writes: OrderedWrites, presence: ReplicaPresence, has_ended: Callable[[str], bool]) -> None:
+        self._has_ended = has_ended
         self._presence = presence
         self._timers = timers
         self._writes = writes
@@ -94,7 +96,8 @@ class VirtualExpiry:
             removal = ServiceOperation(CatalogVerb.DELETE, check.node, Service(check.service_id, check.service_name))
             command = Transaction((CheckOperation(CatalogVerb.DELETE_CAS, check), removal))
         else:
-            command = result_command(check, HealthStatus.CRITICAL, expired_output(self._timers.with_output(check).output))
+            output = expired_output(self._timers.with_output(check).output, is_token_gone=self._has_ended(self._timers.renewed_by(check)))
+            command = result_command(check, HealthStatus.CRITICAL, output)
         self._write(store, key[0], ids, command, term, partial(_log_expiry, check, self._presence))
 
     def _sweep_node(self, store: Store, node: str, term: int) -> None:

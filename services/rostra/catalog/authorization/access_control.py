@@ -16,6 +16,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.catalog.authorization.access_reads import ResolvedToken, expand_token, linked_ids, resolve, resolve_digest
+from rostra.catalog.authorization.sync_caller import SyncCaller
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.store.access_tables import changed_key
 from rostra.catalog.store.visibility import KEYS, SESSIONS, record_set, visible_set
@@ -26,6 +27,7 @@ from rostra.common.access.modes import AccessMode
 from rostra.common.access.permissions import Permissions
 from rostra.common.admission.cluster_file import FirstTokens
 from rostra.common.model.access import ANONYMOUS_SECRET, ANONYMOUS_TOKEN, Token, TokenGrants, digest
+from rostra.common.model.token_replacement import split_sync_secret
 from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.telemetry.refusals import Refusals
@@ -141,6 +143,8 @@ class AccessControl:
             raise NotReady(RESTORING)
         if self._resolve(secret) is None:
             await self._catch_up()
+        if (secrets := self._sync_secrets(secret)) is not None:
+            return SyncCaller(await self.caller(secrets[0]), await self.caller(secrets[1]))
         while (resolved := self._resolve(secret)) is not None:
             await self._grants.prepare(resolved.token, resolved.policies, resolved.roles, asyncio.to_thread)
             if (found := self.caller_now(secret)) is not None:
@@ -166,7 +170,8 @@ class AccessControl:
             return known[0]
         token = self._valid_token(digest(secret or ANONYMOUS_SECRET))
         if token is None or self.awaits_restore:
-            return None
+            agent, successor = map(self.caller_now, secrets) if (secrets := self._sync_secrets(secret)) else (None, None)
+            return None if agent is None or successor is None else SyncCaller(agent, successor)
         permissions = self._permissions.get(token.links)
         if permissions is None:
             resolved = expand_token(state.store.access, token)
@@ -178,6 +183,31 @@ class AccessControl:
         caller.name = token.name
         self._callers[secret] = (caller, token.expiration_time_ns)
         return caller
+
+    def _sync_secrets(self, text: str) -> tuple[str, str] | None:
+        """Returns the secrets of the agent and of the successor, if the text is a sync secret for a token that has one."""
+        if (secrets := split_sync_secret(text)) is None:
+            return None
+        successor = self._state().store.access.tokens.successor(digest(secrets[0]))
+        return None if successor is None else (secrets[1], successor.secret_id)
+
+    async def permissions_of(self, token: Token) -> Permissions:
+        """Returns the permissions that a token's links give, also if the token has expired or was deleted."""
+        while (caller := self._caller_of(resolved := expand_token(self._state().store.access, token))) is None:
+            await self._grants.prepare(resolved.token, resolved.policies, resolved.roles, asyncio.to_thread)
+        if self._state().store.access.tokens.find(digest(token.secret_id)) is None:
+            self._grants.forget_token(changed_key(token))
+        return caller.permissions
+
+    def accessor_now(self, secret: str) -> str:
+        """Returns the accessor ID of the token with this secret, or an empty string if ``caller_now`` does not know it."""
+        caller = self.caller_now(secret)
+        return "" if caller is None else caller.accessor_id
+
+    def has_ended(self, accessor_id: str) -> bool:
+        """Whether the token with this accessor ID was deleted or has expired. False for an empty ID."""
+        token = self._state().store.access.tokens.get(accessor_id)
+        return bool(accessor_id) and (token is None or token.is_expired(self.clock_ns()))
 
     def caller_with_accessor(self, accessor_id: str) -> Caller | None:
         """Like ``caller_now``, for the author of a write. An empty ID means the anonymous token."""

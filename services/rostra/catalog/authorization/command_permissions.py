@@ -12,6 +12,7 @@ one, so it does not reveal whether the record exists either.
 from collections.abc import Iterable
 from typing import Final, assert_never
 
+from rostra.catalog.authorization.sync_caller import SyncCaller
 from rostra.catalog.core.registrations import changes_node, check_type
 from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.tables import Key
@@ -57,6 +58,8 @@ def check_command(command: Command, caller: Caller, store: Store, *, is_repeated
     the current state. ``is_repeated`` says that the request has been applied before. A transaction may read records that the caller may not
     see; these must be omitted from its result.
     """
+    if isinstance(caller, SyncCaller):
+        caller = caller.for_command(command, store)
     if caller.may_write_all and type(command) not in _INTERNAL:
         return True
     permissions = _CommandCheck(caller, store, is_repeated)

@@ -13,7 +13,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from rostra.catalog.store.access_tables import SINGLETON_KEY, access_key, kind_of
+from rostra.catalog.store.access_tables import SINGLETON_KEY, access_key, kind_of, member_name
 from rostra.catalog.store.moment import Moment
 from rostra.catalog.store.store import Store
 from rostra.common.model.access import (
@@ -38,6 +38,7 @@ from rostra.common.model.access import (
     digest,
 )
 from rostra.common.model.admission import ClusterSecrets, SecretDates
+from rostra.common.model.token_replacement import MAX_REPLACED
 from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied, UnknownToken
 
 MAX_EXPIRED: Final = 1024
@@ -79,7 +80,7 @@ def set_access(store: Store, moment: Moment, command: SetAccess) -> None:
             store.access.roles.set(key, _with_indexes(moment, record, old_role))
         case Token():
             old_token = store.access.tokens.get(key)
-            token = _new_token(store, record) if command.create else _changed_token(record, old_token)
+            token = _new_token(store, record) if command.create else _changed_token(store, record, old_token)
             _check_links(store, token)
             store.access.tokens.set(key, _with_indexes(moment, token, old_token))
         case AuthMethod():
@@ -267,11 +268,28 @@ def _new_token(store: Store, token: Token) -> Token:
             raise Conflict(f"Invalid Token: {name} is already in use")
     if token.auth_method and token.auth_method.lower() not in store.access.auth_methods:
         raise UnknownToken()
-    return token
+    return _as_successor(store, token) if token.replaces else token
 
 
-def _changed_token(token: Token, old: Token | None) -> Token:
-    """Returns the updated token. Immutable fields are copied from the old one, and must match it if they are given."""
+def _as_successor(store: Store, token: Token) -> Token:
+    """Returns a new token with the digests of the secrets that it replaces."""
+    old = store.access.tokens.get(token.replaces)
+    if old is None:
+        raise BadRequest("Replaces: no token has this AccessorID", field="Replaces")
+    if old.auth_method or old.invitation is not None or member_name(old) or old.accessor_id == ANONYMOUS_TOKEN:
+        raise BadRequest("Replaces: cannot replace the anonymous token, an invitation, or the token of a login or a node", field="Replaces")
+    if old.is_local != token.is_local:
+        raise BadRequest("Replaces: both tokens must be local, or both global", field="Local")
+    if (successor := store.access.tokens.successor(digest(old.secret_id))) is not None:
+        raise Conflict(f"Replaces: the token has already been replaced by {successor.accessor_id}")
+    return replace(token, replaced_digests=(*old.replaced_digests, digest(old.secret_id))[-MAX_REPLACED:])
+
+
+def _changed_token(store: Store, token: Token, old: Token | None) -> Token:
+    """Returns the updated token. Immutable fields are copied from the old one, and must match it if they are given.
+
+    A replaced token may get an earlier expiration time. That needs no level, because its successor has required one.
+    """
     if old is None:
         raise NotFound(f'Cannot find token "{token.accessor_id}"')
     if token.secret_id not in ("", old.secret_id):
@@ -281,16 +299,21 @@ def _changed_token(token: Token, old: Token | None) -> Token:
     if token.auth_method not in ("", old.auth_method):
         raise BadRequest(f"Cannot change AuthMethod of {old.accessor_id}", field="AuthMethod")
     if token.expiration_time_ns not in (0, old.expiration_time_ns):
-        raise BadRequest(f"Cannot change expiration time of {old.accessor_id}", field="ExpirationTime")
+        if store.access.tokens.successor(digest(old.secret_id)) is None:
+            raise BadRequest(f"Cannot change expiration time of {old.accessor_id}", field="ExpirationTime")
+        if token.expiration_time_ns < 0 or old.is_expired(token.expiration_time_ns):
+            raise BadRequest(f"Cannot postpone the expiration time of {old.accessor_id}", field="ExpirationTime")
     return replace(
         token,
         accessor_id=old.accessor_id,
         secret_id=old.secret_id,
         create_time_ns=old.create_time_ns,
-        expiration_time_ns=old.expiration_time_ns,
+        expiration_time_ns=token.expiration_time_ns or old.expiration_time_ns,
         auth_method=old.auth_method,
         membership=old.membership,
         account=old.account,
+        replaces=old.replaces,
+        replaced_digests=old.replaced_digests,
     )
 
 

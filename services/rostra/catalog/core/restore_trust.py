@@ -112,7 +112,8 @@ def _tokens_to_keep(
 ) -> dict[str, Token]:
     """Returns the current tokens that survive the restore unchanged.
 
-    Every cluster has its own anonymous token, so one from another log does not count as the same token.
+    Every cluster has its own anonymous token, so one from another log does not count as the same token. The successor of a saved token
+    does count.
     """
 
     def is_kept(key: str, token: Token) -> bool:
@@ -120,7 +121,9 @@ def _tokens_to_keep(
             return True
         if key == ANONYMOUS_TOKEN:
             return origin is BackupOrigin.THIS or key not in saved.tokens
-        return key in saved.tokens or saved.tokens.find(digest(token.secret_id)) is not None
+        return key in saved.tokens or any(
+            saved.tokens.find(each) is not None for each in (digest(token.secret_id), *token.replaced_digests)
+        )
 
     return {key: token for key, token in current.tokens.items() if is_kept(key, token)}
 

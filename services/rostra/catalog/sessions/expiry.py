@@ -22,6 +22,7 @@ from rostra.common.model.authors import EXPIRY
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.sessions import DestroySession, Session
 from rostra.common.model.topics import NODES, SESSIONS_TOPIC
+from rostra.common.rpc.caller import TOKEN
 from rostra.errors import NotFound, NotLeader, RostraError
 
 log = logging.getLogger("rostra.catalog")
@@ -59,6 +60,7 @@ class SessionExpiry:
 
     def __init__(self, parts: CatalogParts, virtual_timers: LeaderTimers, multiplier: float = CONSUL_MULTIPLIER) -> None:
         self._virtual_timers = virtual_timers
+        self._access = parts.access
         self._driver = parts.driver
         self._reads = parts.reads
         self._writes = parts.writes
@@ -70,6 +72,8 @@ class SessionExpiry:
         """The total length of all outages. The clock of the timers lags behind the clock of the event loop by this amount."""
         self._expiring: set[tuple[str, int]] = set()
         """The ID and create index of each session whose expiry is being written. A renewal cannot cancel that write."""
+        self.renewed_by: dict[str, str] = {}
+        """The accessor ID of the token of each session's last renewal under this leader, by table key. It may have ended sessions too."""
 
     async def renew(self, session_id: str) -> tuple[Session, float | None]:
         """Restarts the TTL of a session. Returns the session and the seconds until it expires.
@@ -84,7 +88,15 @@ class SessionExpiry:
         session = self._driver.state.store.sessions.get(session_id.lower())
         if session is None or (session.id, session.create_index) in self._expiring:
             raise NotFound(f"Session id '{session_id}' not found")
+        if self._access.is_on:
+            self._note_token(session)
         return session, self._timers.renew(session, self.now())
+
+    def _note_token(self, session: Session) -> None:
+        sessions = self._driver.state.store.sessions
+        self.renewed_by[session.id.lower()] = self._access.accessor_now(TOKEN.get())
+        if len(self.renewed_by) > 2 * len(sessions):
+            self.renewed_by = {key: token for key, token in self.renewed_by.items() if key in sessions}
 
     async def _ensure_fresh(self) -> None:
         if not self._reads.fresh_index_now(Consistency.DEFAULT):
@@ -130,6 +142,7 @@ class SessionExpiry:
                         await asyncio.sleep(RETRY_DELAY_S)
                     finally:
                         self._term = 0
+                        self.renewed_by = {}
                         self._timers.restart()
                         self._virtual_timers.restart()
                 else:

@@ -10,7 +10,7 @@ links between clusters, ``Token.links`` holds a token's references to policies, 
 """
 
 import hashlib
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Final
@@ -39,6 +39,7 @@ from rostra.common.model.topics import ACCESS_TOPIC
 
 SINGLETON_KEY: Final = ""
 """The key of the record in a table that has at most one."""
+MAX_REMOVED: Final = 256
 
 
 def changed_key(record: VersionedRecord) -> str:
@@ -88,11 +89,15 @@ class AccessTable[R: VersionedRecord](Table[str, R]):
 class TokenTable(AccessTable[Token]):
     """Tokens by lowercase accessor ID, also indexed by the digest of their secret and by expiration time."""
 
-    __slots__ = ("_expirations", "by_auth_method", "credentials_digest", "member_changes", "members")
+    __slots__ = ("_expirations", "_successors", "by_auth_method", "credentials_digest", "member_changes", "members", "removed")
 
     def __init__(self, journal: Journal) -> None:
         super().__init__(journal, lambda token: digest(token.secret_id))
         self._expirations: SortedList[tuple[int, str]] = SortedList()
+        self._successors: dict[bytes, frozenset[str]] = {}
+        """The table keys of the tokens that have replaced a secret, by its digest."""
+        self.removed: deque[Token] = deque(maxlen=MAX_REMOVED)
+        """The tokens that were removed last, so that their uses can still be listed. This is not part of the replicated state."""
         self.by_auth_method: Counter[str] = Counter()
         """The number of tokens of each auth method. Tokens without one are counted under the empty name."""
         self.members: SortedDict[str, str] = SortedDict()
@@ -109,6 +114,9 @@ class TokenTable(AccessTable[Token]):
             self._expirations.remove((old.expiration_time_ns, key))
         if record is not None and record.expiration_time_ns:
             self._expirations.add((record.expiration_time_ns, key))
+        if old is not None and record is None and not old.auth_method:
+            self.removed.append(old)
+        self._index_successor(key, old, record)
         is_edge_report = old is not None and record is not None and old.is_edge and record.is_edge
         for token, number in ((old, -1), (record, 1)):
             if token is not None:
@@ -121,6 +129,17 @@ class TokenTable(AccessTable[Token]):
                     else:
                         self.members[name] = key
         super().set(key, record)
+
+    def _index_successor(self, key: str, old: Token | None, new: Token | None) -> None:
+        for each in old.replaced_digests if old is not None else ():
+            if others := self._successors.pop(each, frozenset()) - {key}:
+                self._successors[each] = others
+        for each in new.replaced_digests if new is not None else ():
+            self._successors[each] = self._successors.get(each, frozenset()) | {key}
+
+    def successor(self, secret_digest: bytes) -> Token | None:
+        """Returns the newest token that has replaced the secret with this digest, directly or through others."""
+        return max(self.all_of(self._successors.get(secret_digest, ())), key=lambda token: token.create_index, default=None)
 
     @property
     def next_expiration_ns(self) -> int:

@@ -1,6 +1,8 @@
 """What the commands for access control share.
 
 ``objects``          tokens, policies, roles, auth methods and binding rules, over the HTTP API
+``token_names``      finds a token by its name
+``token_uses``       describes what depends on a token
 ``formats``          prints them in Consul's layout
 ``link_flags``       the flags for policies, roles and identities
 ``common_commands``  the commands that are the same for every kind of object

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from rostra.cli import exits
 from rostra.cli.acl.objects import AUTH_METHODS, BINDING_RULES, POLICIES, ROLES, TOKENS, AccessObjects, Kind, Object, objects
+from rostra.cli.acl.token_names import id_of_named
 from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.output import print_json, print_line, print_text, visible
 from rostra.errors import BadRequest
@@ -30,7 +31,7 @@ def add_output_flags(parser: Parser) -> None:
     parser.switch("meta", "Show the content hash and the Raft indexes too.")
 
 
-def add_key_flags(parser: Parser, kind: Kind) -> None:
+def add_key_flags(parser: Parser, kind: Kind, name_help: str = "") -> None:
     """Adds the flags that identify an object."""
     if kind.key == "Name":
         parser.value("name", f"The name of the {kind.name}.", metavar="name")
@@ -39,16 +40,20 @@ def add_key_flags(parser: Parser, kind: Kind) -> None:
     parser.value("id", f"The {what} of the {kind.name}, or a unique prefix of it.", metavar="id")
     if kind is TOKENS:
         parser.value("accessor-id", "The same as -id.", metavar="id")
+        parser.value("name", name_help or "The name of the token or grant, instead of its ID.", metavar="name")
     if kind.has_unique_name:
         parser.value("name", f"The name of the {kind.name}, instead of its ID.", metavar="name")
 
 
-def key_of(options: Namespace, client: AccessObjects, kind: Kind) -> str:
-    """Returns the full ID of the object that the flags name, or the name of an auth method."""
+def key_of(options: Namespace, client: AccessObjects, kind: Kind, *, must_be_single: bool = False) -> str:
+    """Returns the full ID of the object that the flags name, or the name of an auth method. For ``must_be_single``, see
+    ``id_of_named``."""
     if kind.key == "Name":
         return required(options, "name")
     if text := options.id or getattr(options, "accessor_id", ""):
         return client.full_id(text)
+    if kind is TOKENS and options.name:
+        return id_of_named(client, options.name, must_be_single=must_be_single)
     if not kind.has_unique_name:
         raise BadRequest("Must specify the -id parameter", field="id")
     if not options.name:

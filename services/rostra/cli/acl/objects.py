@@ -5,7 +5,7 @@ It calls ``/v1/acl`` (https://developer.hashicorp.com/consul/api-docs/acl).
 
 import json
 from collections.abc import Callable, Iterable
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from rostra.cli.acl import formats
 from rostra.cli.flags import Namespace
@@ -16,6 +16,9 @@ ID_LENGTH = 36
 SHOWN_LENGTH = 8
 ANONYMOUS = "00000000-0000-0000-0000-000000000002"
 """The accessor ID of the token that applies to requests without a token. The commands also accept the word ``anonymous``."""
+COPIED_FIELDS: Final = ("Description", "Name", "Local", "ExpirationTime", "Policies", "Roles", "ServiceIdentities", "NodeIdentities",
+               "TemplatedPolicies")  # fmt: skip
+"""The fields that a new token copies from the one that it replaces."""
 
 type Object = dict[str, Any]
 

@@ -41,6 +41,14 @@ def token_of(api: Api) -> Object | None:
     return token
 
 
+def require_token_file(path: Path, *, is_given: bool) -> None:
+    """Raises ``BadRequest`` unless a token can be written to the file. It may be missing only if the user has specified it."""
+    if not is_given and not path.exists():
+        raise BadRequest(f"There is no {path} in this directory: specify the file for the new token with -file", field="file")
+    if path.exists() and not path.is_file():
+        raise BadRequest(f"-file {path}: not a regular file, so the new token cannot be stored in it", field="file")
+
+
 @contextlib.contextmanager
 def token_file_lock(path: Path) -> Generator[None]:
     """Prevents concurrent changes of a token file. It locks a separate file, because the token file itself is replaced."""
@@ -67,6 +75,10 @@ class TokenFile:
         """Returns the secret or ID in the last line that starts with this prefix, or an empty string if there is none."""
         found = (re.fullmatch(rf"""{re.escape(prefix)}(["']?)([!#-&(-~]+)\1\s*""", line) for line in reversed(self._lines))
         return next((each[2] for each in found if each), "")
+
+    def rename_token(self, old_id: str, new_id: str) -> None:
+        """Replaces an accessor ID in the comments, for the next ``write``."""
+        self._lines = [line.replace(old_id, new_id) if line.startswith("#") else line for line in self._lines]
 
     def write(self, secret: str, comment: str) -> None:
         """Durably writes the token and an optional comment. The file keeps its owner, which may be the agent's user."""

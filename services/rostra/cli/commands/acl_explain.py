@@ -6,10 +6,11 @@ from typing import Any
 
 from rostra.cli import exits
 from rostra.cli.acl.objects import TOKENS, AccessObjects
+from rostra.cli.acl.token_names import id_of_named
 from rostra.cli.flags import Parser, add_server_flags, key_value
 from rostra.cli.http_api import Api
 from rostra.cli.output import print_json, print_text
-from rostra.errors import BadRequest
+from rostra.errors import BadRequest, NotFound
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -34,7 +35,7 @@ def run(arguments: Sequence[str]) -> int:
         metavar="resource=name",
         convert=key_value,
     )
-    parser.value("token-of", "The accessor ID of the token to explain, or a unique prefix of it.", metavar="id")
+    parser.value("token-of", "The token to explain: its accessor ID, a unique prefix of that, or its name.", metavar="id")
     parser.value("format", "json: print the API response, for scripts.", default="pretty", metavar="format", choices=("pretty", "json"))
     options = parser.parse(arguments)
     if len(options.arguments) not in (2, 3):
@@ -43,7 +44,7 @@ def run(arguments: Sequence[str]) -> int:
     if secret and options.token_of:
         raise BadRequest("Error! Cannot use both TOKEN and -token-of", field="token-of")
     api = Api(options)
-    token = AccessObjects(api, TOKENS).full_id(options.token_of) if options.token_of else "".join(secret)
+    token = _accessor_id(AccessObjects(api, TOKENS), options.token_of) if options.token_of else "".join(secret)
     names = {"Names": dict(options.name)} if options.name else {}
     body = {"Token": token, "Method": method.upper(), "Path": path, **names}
     response = json.loads(api.request("PUT", "/v1/acl/explain", "explaining the request", body=json.dumps(body).encode()).body)
@@ -52,6 +53,16 @@ def run(arguments: Sequence[str]) -> int:
     else:
         print_text(_format_explanation(response, f"{method.upper()} {path}"))
     return exits.OK if response["Allowed"] else exits.DENIED
+
+
+def _accessor_id(tokens: AccessObjects, text: str) -> str:
+    try:
+        return tokens.full_id(text)
+    except NotFound as no_id:
+        try:
+            return id_of_named(tokens, text)
+        except NotFound:
+            raise NotFound(f"{no_id}, and none with that name") from None
 
 
 def _format_explanation(response: Mapping[str, Any], request: str) -> str:

@@ -3,17 +3,18 @@
 from collections.abc import Sequence
 from functools import partial
 
+from rostra.cli import exits
 from rostra.cli.acl import common_commands
 from rostra.cli.acl.common_commands import add_key_flags, add_output_flags, key_of, new_parser, show
 from rostra.cli.acl.link_flags import Links, add_append_flags, add_link_flags, links, merge, required_links
 from rostra.cli.acl.objects import TOKENS, AccessObjects, Object, objects
+from rostra.cli.acl.token_uses import dependents_of
 from rostra.cli.flags import Namespace
 from rostra.cli.http_api import Api
-from rostra.cli.output import print_error
+from rostra.cli.output import print_error, print_line, visible
 from rostra.errors import Unsupported
 lazy from rostra.common.text.durations import format_duration
 
-run_delete = partial(common_commands.delete, TOKENS)
 run_list = partial(common_commands.list_all, TOKENS)
 
 MERGE_FLAGS = {
@@ -89,6 +90,20 @@ def run_clone(arguments: Sequence[str]) -> int:
     return show(options, TOKENS, client.clone(key_of(options, client, TOKENS), body))
 
 
+def run_delete(arguments: Sequence[str]) -> int:
+    parser = new_parser(TOKENS, "delete", "Deletes a token immediately. Then lists the instances and sessions that depended on it.")
+    add_key_flags(parser, TOKENS)
+    options = parser.parse(arguments)
+    api = Api(options)
+    client = AccessObjects(api, TOKENS)
+    key = key_of(options, client, TOKENS, must_be_single=True)
+    client.delete(key)
+    print_line(f'Token "{visible(key)}" deleted successfully')
+    if at_risk := dependents_of(api, key).at_risk:
+        print_error("\n".join(["Warning: the token was in use, or may have been. Give these applications another one:", *at_risk]))
+    return exits.OK
+
+
 def run_update(arguments: Sequence[str]) -> int:
     parser = new_parser(
         TOKENS,
@@ -101,9 +116,8 @@ def run_update(arguments: Sequence[str]) -> int:
             rostra acl token update -id 5acc -append-policy-name kv-write
         """,
     )
-    add_key_flags(parser, TOKENS)
+    add_key_flags(parser, TOKENS, "With -id, the token's new name. Otherwise, the name of the token or grant to update.")
     parser.value("description", "A description of the token.", metavar="text")
-    parser.value("name", "A human-readable name; it need not be unique.", metavar="name")
     for field, flag in MERGE_FLAGS.items():
         parser.switch(flag, f"Keep the token's existing {_in_words(field)}, and add the specified ones.")
     add_link_flags(parser, has_roles=True)

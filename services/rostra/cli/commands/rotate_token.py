@@ -1,4 +1,4 @@
-"""``rostra rotate token``: replaces a management token, and updates the secret in its file.
+"""``rostra rotate token``: replaces a management token, and updates the secret in its file. With a NAME, ``rotate_grant`` does the work.
 
 The file always contains a working token. A comment in it records the next step, so the same command can finish after a crash:
 
@@ -15,8 +15,18 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from rostra.cli.acl.objects import TOKENS, AccessObjects, Object
-from rostra.cli.acl.token_file import TO_CREATE, TO_DELETE, TOKEN_LINE_PREFIX, TokenFile, token_file_lock, token_of, with_token
+from rostra.cli.acl.objects import COPIED_FIELDS, TOKENS, AccessObjects, Object
+from rostra.cli.acl.token_file import (
+    TO_CREATE,
+    TO_DELETE,
+    TOKEN_LINE_PREFIX,
+    TokenFile,
+    require_token_file,
+    token_file_lock,
+    token_of,
+    with_token,
+)
+from rostra.cli.commands import rotate_grant
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import print_line
@@ -26,32 +36,43 @@ MANAGEMENT_POLICY: Final = "00000000-0000-0000-0000-000000000001"
 CONFIGURED_DESCRIPTION: Final = "Master Token"
 """The description of a token that the leader has created from its configuration."""
 DEFAULT_FILE: Final = "admin.env"
-COPIED_FIELDS: Final = ("Description", "Name", "Local", "ExpirationTime", "Policies", "Roles", "ServiceIdentities", "NodeIdentities",
-               "TemplatedPolicies")  # fmt: skip
-"""The fields that the new token copies from the old one."""
 
 
 def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "rotate token",
         """
-        Replaces the management token in use with a new one with the same permissions, and writes its secret into the file. Load the file
-        again afterwards, and replace its copies.
+        Creates a token with the same permissions as that of the grant NAME, and writes its secret into NAME.env. The old token works until
+        you end it. Instances that were registered with it stay registered.
+
+            rostra rotate token orders
+
+            rostra rotate token orders -finish
+
+        Without NAME, replaces the management token in use, and deletes the old one. Load the file again afterwards, and replace its copies.
 
             . admin.env && rostra rotate token && . admin.env
 
         The file always contains a valid token. If the command is interrupted, run it again.
         """,
+        arguments="[NAME]",
+        arguments_max=1,
     )
     add_http_flags(parser)
-    parser.value("file", f"The token file, created if missing. Defaults to {DEFAULT_FILE}.", metavar="path")
-    parser.switch("keep-old", "Keep the old token for applications that still use it.")
+    parser.value("file", f"The token file, created if missing. Defaults to NAME.env, or {DEFAULT_FILE}.", metavar="path")
+    parser.switch("finish", "With NAME: delete the old token, unless an instance or a session still needs it.")
+    parser.value(
+        "finish-in", "With NAME: let the old token expire after this time, even if it is still in use.", metavar="duration", default=None
+    )
+    parser.switch("keep-old", "Without NAME: keep the old token for applications that still use it.")
     options = parser.parse(arguments)
+    if options.arguments:
+        rotate_grant.rotate(options.arguments[0], options)
+        return
+    if options.finish or options.finish_in is not None:
+        raise BadRequest("-finish and -finish-in require the NAME of a grant", field="NAME")
     path = Path(options.file or DEFAULT_FILE)
-    if not options.file and not path.exists():
-        raise BadRequest(f"There is no {DEFAULT_FILE} in this directory: specify the file for the new token with -file", field="file")
-    if path.exists() and not path.is_file():
-        raise BadRequest(f"-file {path}: not a regular file, so the new token cannot be stored in it", field="file")
+    require_token_file(path, is_given=bool(options.file))
     with token_file_lock(path.resolve()):
         file = TokenFile(path)
         if not file.value(TO_DELETE):

@@ -96,7 +96,9 @@ def truncated_output(output: str, limit: int) -> str:
     return output if len(data) <= limit else f"{data[:limit].decode(errors='ignore')} ... (captured {limit} of {len(data)} bytes)"
 
 
-def expired_output(last: str) -> str:
+def expired_output(last: str, *, is_token_gone: bool = False) -> str:
+    if is_token_gone:
+        return "TTL expired: the ACL token of its heartbeats was deleted or has expired"
     if last.startswith("TTL expired"):  # a registration starts the TTL again, and keeps the output
         return last
     return f"TTL expired (last output before timeout follows): {last}" if last else "TTL expired"

@@ -324,6 +324,8 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
         "ListAclRecords": _everywhere(Token("acl:read"), BY_REQUEST, READ),
         "SetAclRecord": _everywhere(Token("acl:write"), BY_REQUEST, WRITE),
         "CloneAclToken": _everywhere(Token("acl:write"), "PUT /v1/acl/token/*", WRITE),
+        "ListTokenUses": _everywhere(Token("acl:read, and read on all nodes, services and sessions"), "GET /v1/acl/token-uses/*", READ),
+        "ReportTokenUses": Row(None, Token("node:write"), Token("node:write")),
         "CreateInvitation": _everywhere(Token("acl:write"), "PUT /v1/acl/invitation", WRITE),
         "ListAdmittedNodes": _everywhere(Token("acl:read"), "GET /v1/acl/nodes", READ),
         "SetNodePolicies": _everywhere(Token("acl:write"), "PUT /v1/acl/node/*", WRITE),

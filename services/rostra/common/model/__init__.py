@@ -36,6 +36,7 @@
 ``changes``          the union of all commands
 ``commands``         registry: one row for each type of command, with the version level that it requires
 ``authors``          who caused a command
+``token_replacement``  how agents keep the registrations of a replaced token, and what depends on a token
 ``maintenance``      maintenance orders from the leader to an agent
 ``consensus``        the replicated log as clients of ConsensusService see it
 ``cluster_ids``      the ID of a log that was renamed

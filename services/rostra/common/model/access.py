@@ -168,6 +168,10 @@ class Token(Struct, frozen=True, gc=False):
     membership: Membership | None = None
     account: str = ""
     """The user who logged in by single sign-on, as ``ISSUER#SUB``. An issuer contains no ``#``."""
+    replaces: str = ""
+    """The accessor ID of the token that this one replaces (``token_replacement``)."""
+    replaced_digests: tuple[bytes, ...] = ()
+    """The digests of the secrets of that token and of those before it, the oldest first."""
 
     def __repr__(self) -> str:
         """Omits the secret, so that it cannot leak into a log or an error."""

@@ -139,6 +139,8 @@ FIELD_LEVELS: Final[Mapping[str, int]] = {
     "rostra.v1.AclInvitation.link": 7,
     "rostra.v1.AclMembership.is_link": 7,
     "rostra.v1.AclToken.account": 5,
+    "rostra.v1.AclToken.replaces": 10,
+    "rostra.v1.AclToken.replaced_digests": 10,
     "rostra.v1.KeyVersion.author_account": 5,
     "rostra.v1.StateFrame.history_prefix": HISTORY_LEVEL,
     "rostra.v1.StateFrame.past_change": HISTORY_LEVEL,

@@ -116,6 +116,8 @@ def token_to_proto(token: Token) -> acl_pb2.AclToken:
         origin=token.origin,
         name=token.name,
         account=token.account,
+        replaces=token.replaces,
+        replaced_digests=token.replaced_digests,
         invitation=_invitation_to_proto(token.invitation) if token.invitation is not None else None,
         membership=acl_pb2.AclMembership(**asdict(token.membership)) if token.membership is not None else None,
     )
@@ -142,6 +144,8 @@ def token_from_proto(message: acl_pb2.AclToken) -> Token:
         invitation=_invitation_from_proto(message.invitation) if message.HasField("invitation") else None,
         membership=_membership_from_proto(message.membership) if message.HasField("membership") else None,
         account=message.account,
+        replaces=message.replaces,
+        replaced_digests=tuple(message.replaced_digests),
     )
 
 

@@ -39,6 +39,7 @@ from rostra.common.model.proto_access import (
     role_from_proto,
     token_from_proto,
 )
+from rostra.common.model.token_replacement import USES_WAIT_S, InstanceTokens, TokenUse, TokenUses, UseKind
 from rostra.common.role_clients.access_replication import AccessReplicationClient
 from rostra.common.role_clients.calls import RetryPolicy, ServerClient
 from rostra.common.role_clients.catalog import DEFAULT, ReadOptions, Result, blocking_s, options_to_proto, result_from
@@ -108,6 +109,17 @@ class AccessClient(ServerClient):
         )
         response = await self._call("CreateInvitation", request, RetryPolicy.NEVER)
         return token_from_proto(response.token), response.text
+
+    async def token_uses(self, accessor_id: str) -> TokenUses:
+        """Returns what depends on a token. Raises ``NotFound`` unless the token exists or was deleted recently."""
+        response = await self._call("ListTokenUses", acl_pb2.ListTokenUsesRequest(accessor_id=accessor_id), wait_s=USES_WAIT_S)
+        uses = (TokenUse(UseKind(each.kind), each.node, each.service_id, each.session_id) for each in response.uses)
+        return TokenUses(tuple(uses), response.omitted, response.is_replaced)
+
+    async def report_token_uses(self, node: str, instances: Sequence[InstanceTokens]) -> None:
+        """Reports the tokens of a node's instances to the leader, which has requested them."""
+        messages = [acl_pb2.InstanceTokens(**asdict(each)) for each in instances]
+        await self._call("ReportTokenUses", acl_pb2.ReportTokenUsesRequest(node=node, instances=messages), RetryPolicy.NEVER)
 
     async def admitted_nodes(self, *, only_edges: bool = False) -> Sequence[AdmittedNode]:
         """Returns the nodes that were admitted to a secure cluster, sorted by name. With ``only_edges``, returns only replicas."""

@@ -1,4 +1,6 @@
-"""Monitors the ACL tokens of this node's registrations.
+"""Handles the ACL tokens of this node's registrations.
 
-``gone``  reports the services whose token no longer exists
+``gone``      finds the services and heartbeats whose token no longer exists
+``replaced``  keeps writing the registrations of a replaced token
+``uses``      reports the tokens of this node's instances to the leader
 """

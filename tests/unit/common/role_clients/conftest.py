@@ -20,6 +20,7 @@ from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.role_clients.dns import DnsClient
 from rostra.common.role_clients.events import EventClient
 from rostra.common.role_clients.gossip import GossipClient
+from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.maintenance import MaintenanceClient
 from rostra.common.rpc.channels import connect
 from rostra.common.rpc.handlers import Handlers
@@ -94,7 +95,16 @@ class World:
         self.hub = Hub(FixedUpstreams([Upstream("here", channel)]), IDENTITY, hold_s=60.0, in_process_writer=writer)
         node = Node("n1", "127.0.0.1", IDENTITY.id, tagged_addresses("127.0.0.1"))
         self.local_role = LocalRole(
-            node, [consul_service(8300)], LocalSettings(), self.hub, self.hub, self.control, self.gossip, MaintenanceClient(channel), rng
+            node,
+            [consul_service(8300)],
+            LocalSettings(),
+            self.hub,
+            self.hub,
+            self.control,
+            self.gossip,
+            MaintenanceClient(channel),
+            AccessClient(channel),
+            rng,
         )
         self.dns_role = DnsRole(self.hub, DnsSettings(port=0))
         self.catalog = ListingClient(channel)

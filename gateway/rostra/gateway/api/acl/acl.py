@@ -19,12 +19,12 @@ from rostra.common.role_clients.catalog import ReadOptions, Result
 from rostra.common.rpc.caller import TOKEN
 from rostra.errors import NotFound, PermissionDenied
 from rostra.gateway.api.acl import requests
-from rostra.gateway.api.acl.records import acl_record, expanded_record, replication_record, token_record
+from rostra.gateway.api.acl.records import acl_record, expanded_record, replication_record, token_record, token_uses_record
 from rostra.gateway.api.acl.requests import AuthMethodBody, BindingRuleBody, BootstrapBody, PolicyBody, RoleBody, TokenBody
 from rostra.gateway.api.base.endpoint_group import EndpointContext, EndpointGroup
 from rostra.gateway.api.base.permissions import ACL_READ, ACL_WRITE, NO_PERMISSIONS
 from rostra.gateway.api.base.rejected_writes import refused_as_in_consul
-from rostra.gateway.api.base.route import TENANCY_CHECKS, Handler, Route
+from rostra.gateway.api.base.route import TENANCY_CHECKS, UNKNOWN_NAME, Handler, Route
 from rostra.gateway.http.bodies import Body
 from rostra.gateway.http.encoding import encode_json, join_list
 from rostra.gateway.http.request import Request, is_set
@@ -66,6 +66,7 @@ class AclEndpoints(AclEndpointGroup):
             route("GET", "/v1/acl/policy/name/{name}", "Shows a policy by name.", partial(self.get_by_name, AccessKind.POLICY), ACL_READ),
             route("GET", "/v1/acl/role/name/{name}", "Shows a role by name.", partial(self.get_by_name, AccessKind.ROLE), ACL_READ),
             *self._routes_of(AccessKind.TOKEN, "accessor", self.set_token, TokenBody, ("policy", "role", "authmethod", "servicename")),
+            route("GET", "/v1/acl/token-uses/{accessor}", "Lists what depends on a token.", self.token_uses, ACL_READ, errors=UNKNOWN_NAME),
             *self._routes_of(AccessKind.POLICY, "policy", self.set_policy, PolicyBody),
             *self._routes_of(AccessKind.ROLE, "role", self.set_role, RoleBody, ("policy",)),
             *self._routes_of(AccessKind.AUTH_METHOD, "name", self.set_auth_method, AuthMethodBody),
@@ -106,6 +107,10 @@ class AclEndpoints(AclEndpointGroup):
             return self._json(request, acl_record(await refused_as_in_consul(clone)))
         token, ttl_ns = requests.token_from_body(request.body, accessor_id)
         return await self._set(request, token, create=not accessor_id, ttl_ns=ttl_ns)
+
+    async def token_uses(self, request: Request) -> HttpResponse:
+        found = await self._acl_client(request).token_uses(_required(request.tail, ID_LABELS[AccessKind.TOKEN]))
+        return self._json(request, token_uses_record(found))
 
     async def set_policy(self, request: Request) -> HttpResponse:
         return await self._set(request, requests.policy_from_body(request.body, request.tail), create=not request.tail)

@@ -22,6 +22,7 @@ from rostra.common.model.access import (
     Token,
     change_hash,
 )
+from rostra.common.model.token_replacement import TokenUses
 from rostra.common.text.durations import format_go_duration
 
 SECOND_NS: Final = 10**9
@@ -110,11 +111,29 @@ class TokenRecord(Struct, rename="pascal"):
     local: bool
     auth_method: str | UnsetType
     account: str | UnsetType
+    replaces: str | UnsetType
     expiration_time: str | UnsetType
     create_time: str
     hash: str
     create_index: int
     modify_index: int
+
+
+class TokenUseRecord(Struct, rename="pascal"):
+    """An instance or a session that depends on a token. ``kind`` is ``renewal``, ``unknown`` or ``registration``."""
+
+    kind: str
+    node: str
+    service_id: str | UnsetType = field(name="ServiceID")
+    session_id: str | UnsetType = field(name="SessionID")
+
+
+class TokenUsesRecord(Struct, rename="pascal"):
+    """What depends on a token. ``omitted`` counts the uses that are not listed. ``replaced`` says that the token has a successor."""
+
+    uses: list[TokenUseRecord]
+    omitted: int
+    replaced: bool
 
 
 class AuthMethodRecord(Struct, rename="pascal"):
@@ -187,12 +206,18 @@ def token_record(token: Token, *, is_bootstrap: bool = False) -> TokenRecord:
         local=token.is_local,
         auth_method=token.auth_method or UNSET,
         account=token.account or UNSET,
+        replaces=token.replaces or UNSET,
         expiration_time=format_time(token.expiration_time_ns) if token.expiration_time_ns else UNSET,
         create_time=format_time(token.create_time_ns),
         hash=change_hash(token),
         create_index=token.create_index,
         modify_index=token.modify_index,
     )
+
+
+def token_uses_record(found: TokenUses) -> TokenUsesRecord:
+    uses = [TokenUseRecord(use.kind.value, use.node, use.service_id or UNSET, use.session_id or UNSET) for use in found.uses]
+    return TokenUsesRecord(uses, found.omitted, found.is_replaced)
 
 
 def expanded_record(token: Token, expansion: Expansion) -> dict[str, Any]:

@@ -91,7 +91,7 @@ class RoleBody(Body):
 
 
 class TokenBody(Body):
-    """``PUT /v1/acl/token``. ``ExpirationTTL`` is text with a unit, or nanoseconds."""
+    """``PUT /v1/acl/token``. ``ExpirationTTL`` is text with a unit, or nanoseconds. ``Replaces`` is the accessor ID of its predecessor."""
 
     ignored: ClassVar = READ_ONLY_FIELDS | {"account"}
 
@@ -108,6 +108,7 @@ class TokenBody(Body):
     expiration_ttl: str | int = field(name="ExpirationTTL", default=0)
     expiration_time: str = ""
     auth_method: str = ""
+    replaces: str = ""
     rules: str = ""
 
 
@@ -184,6 +185,7 @@ def token_from_body(body: bytes, accessor_id: str) -> tuple[Token, int]:
         expiration_time_ns=_time(parsed.expiration_time),
         auth_method=parsed.auth_method,
         name=parsed.name,
+        replaces=parsed.replaces,
     )
     return token, _duration_ns(parsed.expiration_ttl, "Token")
 
