@@ -21,6 +21,7 @@ TABLES = {
     "catalog.topics.kept_responses": ("MAX_PER_SERVER",),
     "catalog.topics.publisher": ("MAX_RING_DELTAS",),
     "catalog.authorization.access_control": ("MAX_CALLERS",),
+    "catalog.store.access_tables": ("MAX_REMOVED",),
     "catalog.store.changes": ("MAX_EFFECTS", "MAX_KEYS"),
     "catalog.store.deletions": ("MAX_DELETIONS",),
     "catalog.store.forgotten": ("MAX_PREFIXES", "MAX_RAISED"),

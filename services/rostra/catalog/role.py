@@ -367,7 +367,7 @@ class CatalogRole:
         self.secrets = SecretsKeeper(parts, self.members, self._consensus, self._gossip, secrets) if secrets is not None else None
         if access is not None:
             self.access_leader = AccessLeader(parts, access)
-            uses = TokenUseFinder(parts, self._gossip.send_user_event, self.session_expiry, self._virtual_timers)
+            uses = TokenUseFinder(parts, self.members, self._gossip, self.session_expiry, self._virtual_timers)
             self.acl_servicer = AclServicer(parts, access, self.access_leader, uses, admissions=self.admissions, members=members)
             self.replica = AccessReplica(parts, access.replica) if access.replica is not None else None
             return

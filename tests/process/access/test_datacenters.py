@@ -6,6 +6,7 @@ from rostra.client.http import NOT_APPLIED_ERRORS
 from tests.support.waiting import eventually
 
 from ..harness.deployment import TRUSTING, Deployment
+from ..harness.program import prepared_rostra
 from .guarded import REFUSED, ask, status
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
@@ -16,7 +17,7 @@ HERE = ("agent/self", "agent/members", "agent/metrics", "event/list", "operator/
 """No endpoint of these asks another datacenter, so the parameter changes nothing."""
 
 
-def test_the_datacenter_that_is_asked_decides(start_dev) -> None:
+def test_the_datacenter_that_is_asked_decides(start_dev, tmp_path) -> None:
     def start(name: str) -> Deployment:
         tokens = f'initial_management = "{name}" dns = "{name}"'
         acl = f'-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ {tokens} }} }}'
@@ -34,6 +35,9 @@ def test_the_datacenter_that_is_asked_decides(start_dev) -> None:
     for path in ELSEWHERE:
         assert (status(one, "dc1", f"/v1/{path}?dc=dc2"), status(one, "dc2", f"/v1/{path}")) == (REFUSED, REFUSED), path
     assert {path: status(one, "dc2", f"/v1/{path}?dc=dc2") for path in HERE} == dict.fromkeys(HERE, REFUSED)
+    unused = one.api.put("/v1/acl/token", {}).json()["AccessorID"]
+    done = prepared_rostra().run(tmp_path, "acl", "token", "delete", f"-id={unused}", f"-http-addr={one.api.address}", "-token=dc1")
+    assert (done.returncode, done.stderr) == (0, ""), "dc2 has other tokens, so nothing is unknown there"
     two.kill()
     unchecked = ask(one, "not seen before", "/v1/kv/there?dc=dc2", within_s=30.0)
     assert (unchecked.status_code, any(text in unchecked.text for text in NOT_APPLIED_ERRORS)) == (500, True), unchecked.text

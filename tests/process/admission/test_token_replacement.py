@@ -8,14 +8,16 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 
 from rostra.common.model.token_replacement import sync_secret
+from tests.process.deploy.previous import LAST, NoHistory, commit_of, prepared_version
 from tests.process.harness.defaults import SOON_S
 from tests.process.harness.machines import site_in
+from tests.process.harness.program import prepared_rostra
 from tests.support.waiting import eventually
 
 from .replicas import serves, start_replica
 
 FIVE = ("gossip", "consensus", "catalog", "dns", "gateway")
-pytestmark = pytest.mark.timeout(400)
+pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]
 
 
 @pytest.fixture(scope="module")
@@ -235,3 +237,45 @@ def test_an_instance_without_an_agent_needs_the_token_of_its_heartbeats(site):
     free.register(1, {"TTL": "10s"})
     assert "instance free-1 on agentless" in first.run("acl", "token", "delete", "-name=free").stderr
     eventually(lambda: "the ACL token of its heartbeats was deleted" in first.run("explain", "free").stdout, 15 + SOON_S)
+
+
+def test_an_instance_that_was_written_to_the_catalog_depends_on_no_token(site):
+    first = site["first"]
+    bare = site.machine("bare").start(f"-invite={first.invite()}", roles=("gossip", "dns", "gateway"))
+    eventually(lambda: "serfHealth" in first.api.get("/v1/health/node/bare").text, SOON_S)
+    plain = Application(first, "plain")
+    body = {"Node": "bare", "Address": bare.host, "SkipNodeUpdate": True, "Service": {"Service": "plain", "Address": "10.0.0.1"}}
+    plain.ask("PUT", "/v1/catalog/register", body).raise_for_status()
+    with plain.stays_in_dns(1):
+        assert plain.rotate().returncode == 0
+        first.cli("rotate", "token", "plain", "-finish")
+    bare.kill()
+
+
+def test_the_last_release_is_refused_as_a_server_and_unknown_as_a_client(tmp_path):
+    try:
+        old = prepared_version(commit_of(LAST))
+    except NoHistory as reason:
+        pytest.skip(str(reason))
+    with site_in(tmp_path) as site:
+        site.network, site.program = "127.0.34", old
+        first = site.first("first")
+        second = site.machine("second").start(f"-invite={first.invite(Server=True)}", program=prepared_rostra()).serves()
+        client = site.machine("client").start(f"-invite={first.invite()}", program=old).serves()
+        shop = Application(second, "shop")
+        site.program = prepared_rostra()
+        shop.register(1, {"TTL": "1h"}, client)
+        for agent in (first, second):
+            done = agent.run("rotate", "token", "shop")
+            print(done.stderr)
+            assert (done.returncode, shop.in_file) == (1, shop.token)
+        assert first.cli("acl", "token", "list").count("Granted to shop") == 1
+
+        first.stop().start().serves()
+        eventually(lambda: shop.rotate().returncode == 0, SOON_S)
+        assert "instance shop-1 on client: unknown" in shop.rotate("-finish").stderr
+        assert shop.beat(1, shop.in_file, client) == 200
+        client.stop().start(program=prepared_rostra()).serves()
+        assert shop.beat(1, shop.in_file, client) == 200
+        shop.has_in_dns(1)
+        second.cli("rotate", "token", "shop", "-finish")

@@ -51,6 +51,7 @@ METHODS: Final = {
         "SecretsService/GetRecoveryMark",
         "DnsService/Explain",
     ),
+    **_because("needs agents that report; see test_token_replacement.py", "AclService/ListTokenUses"),
     **_because("needs an identity provider", "AclService/BeginOidcLogin", "AclService/FinishOidcLogin"),
     **_because("archives differ in every save; a scene compares the effect of a restore, without options", *_SNAPSHOTS),
 }
@@ -85,6 +86,7 @@ WITHOUT_EFFECT: Final = {
     "Check.status_since_ns",
     "NodeOperation.name_first",
     "AclToken.membership",
+    "AclToken.replaced_digests",
     "GetKeysRequest.traces",
     "WatchServiceInstancesRequest.in_parts",
     "WatchKeysRequest.progress_interval_ms",
@@ -129,6 +131,7 @@ NOT_SENT: Final = {
         "AclQuestion.any_below",
         *_fields("QueryRequest", "name type"),
     ),
+    **_because("see test_token_replacement.py", "AclToken.replaces"),
     **_because("the gateway chooses it", "Event.id", "ServiceQuery.written_empty"),
     **_because("HTTP has separate routes for invitations", "AclToken.invitation", "ListAclRecordsRequest.invitations"),
 }
@@ -191,6 +194,7 @@ NOT_COMPARED: Final = {
         "KeyVersion.author_account",
         "GetAclReplicationResponse.error",
     ),
+    **_because("the result of a field in NOT_SENT", "AclToken.replaces"),
     **_because(
         "not set on the public port",
         *_fields("ConsensusServiceGetStatusResponse", "cluster_id id state stats command_level ticket_digest progress contacts links"),
@@ -216,6 +220,7 @@ NOT_COMPARED: Final = {
         "ListNodeServicesResponse.checks",
         "Session.owns_node",
         "AclToken.membership",
+        "AclToken.replaced_digests",
         "PeerId.store_id",
         "Configuration.cluster_id",
         "Configuration.level",

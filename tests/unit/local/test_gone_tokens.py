@@ -3,8 +3,9 @@
 from types import SimpleNamespace
 
 from rostra.common.model.catalog import Node, Service
+from rostra.common.model.token_replacement import sync_secret
 from rostra.common.telemetry import troubles
-from rostra.errors import Unavailable
+from rostra.errors import Unavailable, UnknownToken
 from rostra.local.core import LocalState
 from rostra.local.tokens.gone import GoneTokens
 from tests.unit.views.access.known_tokens import callers_of
@@ -15,7 +16,15 @@ EVERY_SERVICE = 'service_prefix "" { policy = "write" }'
 async def test_services_are_named_while_their_token_is_gone_and_no_other_may_write_them():
     state = LocalState(Node("n1", "10.0.0.1"))
     callers, tokens = callers_of({"admin": EVERY_SERVICE, "new": EVERY_SERVICE, "agent": 'service "db" { policy = "write" }'})
-    gone = GoneTokens(state, SimpleNamespace(for_requests="", for_agent="agent", for_definitions=""), callers)
+    replaced = set()
+
+    async def explain(checks, secret):
+        if secret not in replaced:
+            raise UnknownToken()
+
+    gone = GoneTokens(
+        state, SimpleNamespace(for_requests="", for_agent="agent", for_definitions=""), callers, SimpleNamespace(explain=explain)
+    )
 
     async def named():
         await gone.scan()
@@ -29,5 +38,9 @@ async def test_services_are_named_while_their_token_is_gone_and_no_other_may_wri
     tokens.refusal = Unavailable("no server answers")
     assert await named() == ["Their IDs: web-1."]
     tokens.refusal = None
+    replaced.add(sync_secret("admin", "agent"))
+    assert await named() == []
+    replaced.clear()
+    assert await named() == ["Their IDs: web-1."]
     state.register_service(Service("web-1", "web"), token="new", now=0.0)
     assert await named() == []

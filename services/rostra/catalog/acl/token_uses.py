@@ -7,10 +7,11 @@ without an agent.
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from rostra.catalog.agentless.timers import VirtualTimers
+from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.sessions.expiry import SessionExpiry
 from rostra.catalog.store.store import Store, fold
@@ -18,7 +19,9 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.access import Token, digest
 from rostra.common.model.catalog import CONSUL_SERVICE, SERF_HEALTH, HealthStatus
+from rostra.common.model.processes import LOCAL_TAG, misses_local
 from rostra.common.model.token_replacement import USES_NOTICE, USES_WAIT_S, InstanceTokens, TokenUse, TokenUses, UseKind, uses_notice
+from rostra.common.role_clients.gossip import GossipClient
 from rostra.errors import Busy, NotFound, RostraError
 
 MAX_QUERIES: Final = 16
@@ -51,14 +54,15 @@ class _Query:
 
 
 class TokenUseFinder:
-    """Finds the uses of tokens. ``send_event`` broadcasts a gossip event with a name and a payload."""
+    """Finds the uses of tokens."""
 
     def __init__(
-        self, parts: CatalogParts, send_event: Callable[[str, bytes], Awaitable[object]], sessions: SessionExpiry, timers: VirtualTimers
+        self, parts: CatalogParts, members: MemberTracker, gossip: GossipClient, sessions: SessionExpiry, timers: VirtualTimers
     ) -> None:
         self._access = parts.access
         self._driver = parts.driver
-        self._send_event = send_event
+        self._members = members
+        self._gossip = gossip
         self._sessions = sessions
         self._timers = timers
         self._queries: set[_Query] = set()
@@ -72,7 +76,7 @@ class TokenUseFinder:
         with_agent: list[TokenUse] = []
         uses: list[TokenUse] = []
         async for node, service_ids in in_slices(list((await self._writable_instances(token)).items())):
-            if (node, fold(SERF_HEALTH)) in self._store.checks:
+            if self._has_local_role(node):
                 with_agent += (TokenUse(UseKind.UNKNOWN, self._name_of(node), each) for each in service_ids)
             else:
                 uses += self._without_agent(token, node, service_ids)
@@ -94,6 +98,13 @@ class TokenUseFinder:
     @property
     def _store(self) -> Store:
         return self._driver.state.store
+
+    def _has_local_role(self, node: str) -> bool:
+        """Whether the node has an agent that registers services, or may have one."""
+        store, tags = self._store, [member.tags for member in self._members.named(node)]
+        if tags and all(LOCAL_TAG in each and not misses_local(each, store.services_on(node), store.checks_on(node)) for each in tags):
+            return False
+        return (node, fold(SERF_HEALTH)) in store.checks
 
     def _name_of(self, node: str) -> str:
         stored = self._store.nodes.get(node)
@@ -140,7 +151,7 @@ class TokenUseFinder:
                 async with asyncio.timeout(USES_WAIT_S):
                     while query.awaited:
                         with contextlib.suppress(RostraError):
-                            await self._send_event(USES_NOTICE, uses_notice(query.awaited))
+                            await self._gossip.send_user_event(USES_NOTICE, uses_notice(query.awaited))
                         with contextlib.suppress(TimeoutError):
                             await asyncio.wait_for(query.is_complete.wait(), NOTICE_EVERY_S)
         finally:

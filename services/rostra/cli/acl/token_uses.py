@@ -2,12 +2,13 @@
 
 import json
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Final, NamedTuple
 
-from rostra.cli.acl.objects import Object
-from rostra.cli.http_api import NOT_FOUND, OK, Api, Refused, path_of
+from rostra.cli.acl.objects import TOKENS, AccessObjects, Object
+from rostra.cli.http_api import FORBIDDEN, NOT_FOUND, OK, Api, Refused, path_of
 from rostra.cli.output import visible
-from rostra.errors import RostraError
+from rostra.errors import UNKNOWN_TOKEN, RostraError
 
 MAX_LISTED: Final = 20
 _EFFECTS: Final = {
@@ -40,7 +41,7 @@ def dependents_of(api: Api, accessor_id: str, *, is_local: bool = False) -> Depe
         try:
             response = api.get(path_of("acl", "token-uses", accessor_id), f"listing the token's uses{where}", dict, query, hints=False)
         except RostraError as error:
-            if isinstance(error, Refused) and (error.code, error.reason) == (NOT_FOUND, "token not found"):
+            if isinstance(error, Refused) and _has_other_tokens(api, error, is_federated=bool(where)):
                 without_token += 1
             else:
                 found.at_risk.append(f"  unknown: {error}")
@@ -52,6 +53,14 @@ def dependents_of(api: Api, accessor_id: str, *, is_local: bool = False) -> Depe
     if without_token == len(datacenters):
         found.at_risk.append("  unknown: the servers have no record of this token")
     return found
+
+
+def _has_other_tokens(api: Api, refusal: Refused, *, is_federated: bool) -> bool:
+    """Whether the refusal shows that a datacenter does not have the token. One that lacks the caller's global token shares none."""
+    if is_federated and refusal.code == FORBIDDEN and UNKNOWN_TOKEN in refusal.reason:
+        with suppress(RostraError):
+            return not AccessObjects(api, TOKENS).read("self")["Local"]
+    return (refusal.code, refusal.reason) == (NOT_FOUND, "token not found")
 
 
 def _datacenters(api: Api) -> list[str]:

@@ -97,8 +97,9 @@ def truncated_output(output: str, limit: int) -> str:
 
 
 def expired_output(last: str, *, is_token_gone: bool = False) -> str:
-    if is_token_gone:
-        return "TTL expired: the ACL token of its heartbeats was deleted or has expired"
+    token_gone = "TTL expired: the ACL token of its heartbeats was deleted or has expired"  # noqa: S105 (a message)
+    if is_token_gone or last == token_gone:
+        return token_gone if is_token_gone else "TTL expired"
     if last.startswith("TTL expired"):  # a registration starts the TTL again, and keeps the output
         return last
     return f"TTL expired (last output before timeout follows): {last}" if last else "TTL expired"

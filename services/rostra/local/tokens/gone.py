@@ -51,6 +51,7 @@ class GoneTokens:
             while True:
                 await asyncio.sleep(POLL_INTERVAL_S)
                 await self.scan()
+                self._changed.set()  # a token that was gone before the start never changes
 
     async def _follow_heartbeats(self) -> None:
         """Scans whenever a token has changed, because a TTL may be shorter than the interval of the other scan."""
@@ -64,7 +65,7 @@ class GoneTokens:
         """Updates the state's ``gone_tokens``. If no server can check a token, the last result stays."""
         state = self._state
         running = (check for check in state.checks().values() if check.definition.ttl_s and check.status is not HealthStatus.CRITICAL)
-        secrets = {state.heartbeat_token(check) for check in running} - {""}
+        secrets = {state.heartbeat_token(check) for check in running} - {""} if self._callers.is_on else ()
         with suppress(RostraError):
             state.gone_tokens = frozenset([secret for secret in secrets if await self._permissions(secret) is None])
 

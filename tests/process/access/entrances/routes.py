@@ -104,6 +104,7 @@ PUT /v1/acl/invitation {}
 GET /v1/acl/invitations
 DELETE /v1/acl/invitation/$accessor
 GET /v1/acl/nodes
+GET /v1/acl/token-uses/$accessor
 PUT /v1/acl/node/nobody {"Policies":[]}
 DELETE /v1/acl/node/nobody
 DELETE /v1/acl/token/$accessor

@@ -86,6 +86,8 @@ REQUESTS: dict[str, dict[str, Any]] = {
     "SetNodePolicies": {"name": "n1"},
     "RemoveAdmittedNode": {"name": "nobody"},
     "CloneAclToken": {"accessor_id": TOKEN},
+    "ListTokenUses": {"accessor_id": TOKEN},
+    "ReportTokenUses": {"node": "n1"},
     "DeleteAclRecord": {"kind": acl_pb2.ACL_KIND_POLICY, "id": POLICY},
     "GetAclRecord": {"kind": acl_pb2.ACL_KIND_ROLE, "id": ROLE},
     "WatchAclRecords": {"tokens": True},

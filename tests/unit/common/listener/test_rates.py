@@ -83,6 +83,7 @@ def test_each_method_of_the_catalog_counts_or_is_free_on_purpose() -> None:
         "TrackReplicas",  # a refused heartbeat would cause a write
         "CheckMembers",  # a listener needs it to serve anybody
         *("FetchMaintenanceOrders", "ReportMaintenance"),  # follow an order, which was counted
+        "ReportTokenUses",  # follows ListTokenUses
     }
 
 

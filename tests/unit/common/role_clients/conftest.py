@@ -15,12 +15,12 @@ from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.model.catalog import Node
 from rostra.common.model.identity import Identity
 from rostra.common.model.servers import consul_service, tagged_addresses
+from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.agent import AgentClient
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.role_clients.dns import DnsClient
 from rostra.common.role_clients.events import EventClient
 from rostra.common.role_clients.gossip import GossipClient
-from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.maintenance import MaintenanceClient
 from rostra.common.rpc.channels import connect
 from rostra.common.rpc.handlers import Handlers
