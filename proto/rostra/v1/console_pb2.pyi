@@ -868,10 +868,15 @@ class ListServiceHealthRequest(_message.Message):
     READ_FIELD_NUMBER: _builtins.int
     WINDOW_FIELD_NUMBER: _builtins.int
     SEPARATE_MAINTENANCE_FIELD_NUMBER: _builtins.int
+    COUNTS_LIMIT_FIELD_NUMBER: _builtins.int
     separate_maintenance: _builtins.bool
     """Whether to report maintenance separately from failures. A service whose instances are all in maintenance mode then has that state
     instead of critical, also for counts, filters and order. The reason of a service with failing instances is then one of theirs. Older
     servers ignore this field.
+    """
+    counts_limit: _builtins.int
+    """If not 0, the rows have only their name and instances, and this limit replaces that of the window; at most 20,000. Older servers ignore
+    this field.
     """
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
@@ -892,10 +897,11 @@ class ListServiceHealthRequest(_message.Message):
         read: _common_pb2.ReadOptions | None = ...,
         window: Global___Window | None = ...,
         separate_maintenance: _builtins.bool = ...,
+        counts_limit: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "read", b"read", "window", b"window"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "read", b"read", "separate_maintenance", b"separate_maintenance", "window", b"window"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts_limit", b"counts_limit", "header", b"header", "read", b"read", "separate_maintenance", b"separate_maintenance", "window", b"window"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

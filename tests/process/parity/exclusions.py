@@ -118,6 +118,7 @@ NOT_SENT: Final = {
         "RequestHeader.secondary",
         "ConsensusServiceGetStatusRequest.ticket_for",
         "ListKeyValuesRequest.packed_layout",
+        "ListServiceHealthRequest.counts_limit",
         *_fields("ExecuteQueryRequest", "forwarded allow_parent"),
         *_fields("GetKeysRequest", "tokens prefixes"),
     ),

@@ -67,6 +67,15 @@ def service_to_proto(row: ServiceRow) -> console_pb2.ServiceHealth:
     )
 
 
+def service_counts_to_proto(row: ServiceRow) -> console_pb2.ServiceHealth:
+    """Converts only the name and the numbers of instances."""
+    message, counts = console_pb2.ServiceHealth(name=row.name), row.instances
+    instances = message.instances
+    instances.passing, instances.warning = counts.get(State.PASSING, 0), counts.get(State.WARNING, 0)
+    instances.critical, instances.maintenance = counts.get(State.CRITICAL, 0), counts.get(State.MAINTENANCE, 0)
+    return message
+
+
 def node_to_proto(row: NodeRow, instances: int, checks: int) -> console_pb2.NodeHealth:
     return console_pb2.NodeHealth(
         name=row.node.name,

@@ -31,6 +31,7 @@ from rostra.catalog.console.messages import (
     lock_to_proto,
     node_to_proto,
     problem_to_proto,
+    service_counts_to_proto,
     service_to_proto,
     summary_to_proto,
     tags_to_proto,
@@ -84,6 +85,7 @@ LATEST_CHANGES: Final = 5
 MAX_RESPONSE_BYTES: Final = 2 * 1024 * 1024
 """Maximum size of the rows in a response. A response that reaches it has fewer rows than requested."""
 MAX_TAGS: Final = 100
+MAX_COUNTS: Final = 20_000
 
 
 class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
@@ -132,11 +134,13 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
 
     @in_any_datacenter(ConsoleServiceStub)
     async def ListServiceHealth(self, request: console_pb2.ListServiceHealthRequest, context: Any) -> console_pb2.ListServiceHealthResponse:
-        selection: Selection[Any] = Selection(window_from_proto(request.window))
+        if request.counts_limit > MAX_COUNTS:
+            raise BadRequest(f"{request.counts_limit} rows were requested; the maximum is {MAX_COUNTS}", field="counts_limit")
+        selection: Selection[Any] = Selection(window_from_proto(request.window), request.counts_limit)
         meta, caller = await self._read(request.header, request.read, HEALTH)
         services = await self._row_cache.of(caller, time.monotonic()).services()
         selected = await _select(selection, _service_rows(services, separate_maintenance=request.separate_maintenance))
-        rows, selected = await _messages(selected, service_to_proto)
+        rows, selected = await _messages(selected, service_counts_to_proto if request.counts_limit else service_to_proto)
         return console_pb2.ListServiceHealthResponse(summary=summary_to_proto(selected, meta, now_ms()), rows=rows)
 
     @in_any_datacenter(ConsoleServiceStub)

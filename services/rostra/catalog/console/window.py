@@ -68,12 +68,13 @@ class Selected[R: Row](Struct, frozen=True):
 
 
 class Selection[R: Row]:
-    """Builds one page from rows that are added one by one. Raises ``BadRequest`` for an invalid window."""
+    """Builds one page from rows that are added one by one. Raises ``BadRequest`` for an invalid window. A ``limit`` replaces that of
+    the window."""
 
-    def __init__(self, window: Window) -> None:
+    def __init__(self, window: Window, limit: int = 0) -> None:
         if window.sort and window.sort not in _ORDERS:
             raise BadRequest(f'unknown sort order "{window.sort}": must be one of: {", ".join(_ORDERS)}', field="sort")
-        self._limit = row_limit(window.limit)
+        self._limit = limit or row_limit(window.limit)
         self._sort_key = _ORDERS[window.sort or "worst"]
         self._after = _parse_cursor(window.after) if window.after else None
         self._query, self._state = window.query.lower(), window.state

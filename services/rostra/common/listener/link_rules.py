@@ -81,7 +81,7 @@ FIELDS: Final[Mapping[str, Fields]] = {
     "ServiceQuery": _keep("service only_passing ignore_check_ids tags node_meta service_meta connect", clear="failover near written_empty"),
     "Window": _keep("query state tag sort after limit"),
     "GetOverviewRequest": _keep("header read separate_maintenance"),
-    "ListServiceHealthRequest": _keep("header read window separate_maintenance"),
+    "ListServiceHealthRequest": _keep("header read window separate_maintenance", clear="counts_limit"),
     "ListNodeHealthRequest": _keep("header read window node"),
     "ListInstancesRequest": _keep("header read window service node id"),
     "ListChangesRequest": _keep("header read since_ms until_ms kind query service node before_index limit"),

@@ -51,6 +51,17 @@ async def test_a_list_says_how_many_instances_are_in_each_state(world: World) ->
     assert response.summary.meta.known_leader
 
 
+async def test_a_list_of_counts_has_its_own_limit_and_no_details(world: World) -> None:
+    for number, (name, status) in enumerate((("c", PASSING), ("a", PASSING), ("a", WARNING), ("b", CRITICAL))):
+        await world.client.register(instance(number, status, "output", name))
+    response = await world.console.list_service_health(Services(window={"sort": "name", "limit": 1}, counts_limit=2))
+    expected = [{"name": "a", "instances": {"passing": 1, "warning": 1}}, {"name": "b", "instances": {"critical": 1}}]
+    assert list(response.rows) == [console_pb2.ServiceHealth(**each) for each in expected]
+    assert (response.summary.total, bool(response.summary.next)) == (3, True)
+    with pytest.raises(BadRequest, match="the maximum is 20000"):
+        await world.console.list_service_health(Services(counts_limit=20_001))
+
+
 async def test_a_blocking_list_waits_for_a_change_of_health(world: World) -> None:
     await world.client.register(instance(1))
     index = (await world.console.list_service_health(Services())).summary.meta.index

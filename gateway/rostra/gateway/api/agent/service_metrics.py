@@ -12,6 +12,7 @@ from prometheus_client import Gauge, Metric
 
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
+from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.role_clients.console import ConsoleClient
@@ -34,8 +35,9 @@ MAX_SERVICES: Final = 10_000 + 1
 """The documented limit, plus the servers' own service."""
 MAX_NAME_BYTES: Final = 256
 PAGE_ROWS: Final = 1000
+"""The page size of a catalog of 0.12, which ignores ``counts_limit``."""
 MAX_PAGES: Final = 20
-"""The catalog shortens a page whose rows have long names or tags."""
+"""The catalog shortens a page whose rows have long names."""
 MAX_AGE_MS: Final = 10_000
 TIMEOUT_S: Final = 4.0
 """Well below Prometheus' default of 10 s, so that the other metrics arrive while the catalog hangs."""
@@ -67,19 +69,18 @@ class ServiceMetrics:
         pages: list[bytes] = []
         listed, shown, after = 0, 0, ""
         while True:
-            page = await self._page(after, min(PAGE_ROWS, MAX_SERVICES - listed))
-            rows = [row for row in page.rows if len(row.name.encode()) <= MAX_NAME_BYTES]
-            pages.append("".join(map(_lines, rows)).encode())
-            listed, shown, after = listed + len(page.rows), shown + len(rows), page.summary.next
+            page = await self._page(after, MAX_SERVICES - listed)
+            lines = [_lines(row) async for row in in_slices(page.rows) if len(row.name.encode()) <= MAX_NAME_BYTES]
+            pages.append("".join(lines).encode())
+            listed, shown, after = listed + len(page.rows), shown + len(lines), page.summary.next
             if not after:
                 return pages, listed - shown
             if listed >= MAX_SERVICES or len(pages) >= MAX_PAGES:
                 return pages, max(1, page.summary.total - shown)
-            await asyncio.sleep(0)  # a catalog in this process may respond without yielding
 
     async def _page(self, after: str, limit: int) -> ListServiceHealthResponse:
         """Reads stale data, because a default read would wait for a leader. Raises ``Unavailable`` if it may be out of date."""
-        request = ListServiceHealthRequest(window=Window(sort="name", after=after, limit=limit))
+        request = ListServiceHealthRequest(window=Window(sort="name", after=after, limit=min(limit, PAGE_ROWS)), counts_limit=limit)
         page = await self._console.list_service_health(request, ReadOptions(Consistency.STALE))
         if not page.summary.meta.known_leader or page.summary.meta.last_contact_ms > MAX_AGE_MS:
             raise Unavailable("the catalog may be out of date")
