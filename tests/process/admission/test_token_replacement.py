@@ -267,8 +267,7 @@ def test_the_last_release_is_refused_as_a_server_and_unknown_as_a_client(tmp_pat
         shop.register(1, {"TTL": "1h"}, client)
         for agent in (first, second):
             done = agent.run("rotate", "token", "shop")
-            print(done.stderr)
-            assert (done.returncode, shop.in_file) == (1, shop.token)
+            assert (done.returncode, shop.in_file, "requires rostra 0.13" in done.stderr) == (1, shop.token, True), done.stderr
         assert first.cli("acl", "token", "list").count("Granted to shop") == 1
 
         first.stop().start().serves()

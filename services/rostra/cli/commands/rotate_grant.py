@@ -85,6 +85,8 @@ def _create_successor(tokens: AccessObjects, old: Object) -> Object:
     except Refused as refused:
         if 'unknown field "Replaces"' in refused.reason:
             raise Unsupported(TOO_OLD) from None
+        if "command level" in refused.reason:
+            raise Unsupported(f"{TOO_OLD}: {refused.reason}") from None
         raise
     if not new.get("Replaces"):  # an older server ignores the field
         tokens.delete(new["AccessorID"])

@@ -132,7 +132,8 @@ async def test_an_instance_is_unknown_until_its_own_agent_reports(world, monkeyp
 
 async def test_an_instance_on_a_stream_depends_on_the_token_of_its_renewals(world):
     old = record(world, await token(world, APP))
-    new, node, session = await successor_of(world, old), Node("app", "10.0.0.9"), str(uuid.uuid4())
+    session = str(uuid.uuid4())
+    new, node = await successor_of(world, old), Node("app", "10.0.0.9", session)
     registration = Registration(node, service=Service("web", "web"))
     await world.role.writes.write(CommandGroup((registration, CreateSession(Session(session, "app", ttl="1h", owns_node=True)))))
     assert (await as_admin(world, "token_uses", old.accessor_id)).uses == (TokenUse(UseKind.UNKNOWN, "app", "web"),)
