@@ -380,7 +380,7 @@ COMMANDS: Final[Sequence[CommandType[Any]]] = (
         level_of_values=lambda group: max(map(_level_of_part, group.commands), default=1),
     ),
     CommandType("autopilot", AutopilotChange, 1, autopilot_change_to_proto, autopilot_change_from_proto, check_autopilot_change),
-    CommandType("restore", RestorePart, 1, _restore_to_proto, _restore_from_proto, lambda part: None),
+    CommandType("restore", RestorePart, 1, _restore_to_proto, _restore_from_proto, lambda part: None, level_of_values=_level_of_part),
     CommandType("coordinate", CoordinateUpdate, 2, coordinate_update_to_proto, coordinate_update_from_proto, check_coordinate_update),
     CommandType(
         "key", KeyOperation, 2, key_operation_to_proto, key_operation_from_proto, check_key_operation, is_lossless=lambda operation: True

@@ -233,6 +233,7 @@ OIDC = dict.fromkeys(("OIDCDiscoveryURL", "OIDCClientID", "OIDCClientSecret", "A
     ("record", "level"),
     [
         (Token("a", account="https://login.example#7"), 5),
+        (Token("a", replaces="b"), 10),
         (AuthMethod("m", "oidc", config=json.dumps(OIDC)), 4),
         (AuthMethod("m", "oidc", config=json.dumps({**OIDC, "oidcdisableuserinfo": False})), 5),
         (Policy(P1, "web"), 2),

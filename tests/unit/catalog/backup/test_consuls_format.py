@@ -79,6 +79,7 @@ def test_each_field_has_consuls_name_or_is_known_to_be_ours() -> None:
         "Check.status_since_ns", "CheckDefinition.h2ping_plaintext", "CheckDefinition.success_before_passing",
         "CheckDefinition.failures_before_critical", "CheckDefinition.failures_before_warning", "Session.owns_node", "Policy.origin",
         "Role.origin", "Token.origin", "Bootstrap.accessor_id", "Bootstrap.create_index", "ServiceQuery.written_empty", "Invitation.link",
+        "Token.replaces", "Token.replaced_digests",
     }  # fmt: skip
     assert [name for kind, names in NAMES.items() for name in names if name not in kind.__struct_fields__] == []
 

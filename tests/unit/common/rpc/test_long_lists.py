@@ -37,6 +37,7 @@ OTHER_WAYS = {
     "AgentService.DeregisterService": "the IDs of the checks of one instance",
     "AgentService.Reload": "names of settings",
     "AclService.ResolveAclToken": "the policies and roles of one token",
+    "AclService.ListTokenUses": "at most 1,000 uses, and the number of the others",
     "AclService.SetAclRecord": "the warnings about one record",
     "AclService.ListOidcMethods": "two names for each provider of sign-on",
     "AclService.RemoveAdmittedNode": "the names of the services of one node",
