@@ -132,3 +132,21 @@ def test_without_the_primary_datacenter_everything_stays(joined: tuple[Node, Fle
 def _made(node: Node) -> str:
     response = node.api.put("/v1/acl/policy", {"Name": "after"})
     return "after" if response.status_code == 200 else ""
+
+
+def test_a_replacement_covers_the_instances_of_the_other_datacenter(joined: tuple[Node, Fleet], tmp_path: Path) -> None:
+    one, two = joined
+    agent, file = two.servers[0], tmp_path / "far.env"
+    old = made(one, "token", Name="far", ServiceIdentities=[{"ServiceName": "far"}])
+
+    def as_holder(token: dict[str, Any], path: str, body: object = None) -> int:
+        return agent.api.put(f"/v1/agent/{path}", body, headers={"X-Consul-Token": token["SecretID"]}).status_code
+
+    eventually(lambda: as_holder(old, "service/register", {"Name": "far", "Check": {"TTL": "1h", "Status": "passing"}}) == 200, SOON_S)
+    one.cli("rotate", "token", "far", f"-file={file}")
+    with pytest.raises(AssertionError, match=f"instance far on {agent.node} in dc2: fails without the token"):
+        one.cli("rotate", "token", "far", "-finish")
+    (new,) = (each for each in one.api.get("/v1/acl/tokens").json() if each.get("Replaces") == old["AccessorID"])
+    eventually(lambda: as_holder(new, "check/pass/service:far") == 200, SOON_S)
+    assert f"instance far on {agent.node} in dc2" in one.cli("rotate", "token", "far", "-finish")
+    eventually(lambda: as_holder(old, "check/pass/service:far") == 403, SOON_S)

@@ -79,8 +79,8 @@ OPEN = {
 }
 """The methods that need no permission, and why."""
 
-ELSEWHERE = {"AuthorizeOperation", "MirrorKeyChange", "RemoveServer", "RenewSessions"}
-"""What they do is seen neither in the response nor in the log."""
+ELSEWHERE = {"AuthorizeOperation", "MirrorKeyChange", "RemoveServer", "RenewSessions", "ListTokenUses", "ReportTokenUses"}
+"""What they do is seen neither in the response nor in the log. For the last two, see acl/test_token_replacement.py."""
 NOT_RECORDS = {
     "hides",
     "hides_authors",

@@ -22,6 +22,7 @@ from rostra.common.model.access import (
     SetAccess,
     SetSecrets,
     Token,
+    digest,
 )
 from rostra.common.model.catalog import SERF_HEALTH, HealthStatus
 from rostra.errors import PermissionDenied
@@ -289,3 +290,17 @@ async def test_a_role_that_no_token_has_keeps_a_denying_policy_that_is_newer_tha
     await cluster.restore(file)
     cluster.token("t", roles=["r"])
     assert 'operator = "deny"' in cluster.rules("t")
+
+
+@pytest.mark.ci
+@FORMATS
+async def test_a_replacement_outlasts_a_restore(in_consuls_format: bool) -> None:
+    cluster = lived()
+    before = cluster.backup(in_consuls_format=in_consuls_format)
+    cluster.token("next", replaces="app")
+    cluster.delete("app")
+    after, rebuilt = cluster.backup(in_consuls_format=in_consuls_format), Cluster("b")
+    for target, file in ((cluster, before), (rebuilt, after)):
+        await target.restore(file)
+        assert "app" not in target.tokens()
+        assert target.access.tokens.successor(digest("secret of app")).accessor_id == "next"
