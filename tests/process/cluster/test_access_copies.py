@@ -140,7 +140,7 @@ def test_a_replacement_covers_the_instances_of_the_other_datacenter(joined: tupl
     old = made(one, "token", Name="far", ServiceIdentities=[{"ServiceName": "far"}])
 
     def as_holder(token: dict[str, Any], path: str, body: object = None) -> int:
-        return agent.api.put(f"/v1/agent/{path}", body, headers={"X-Consul-Token": token["SecretID"]}).status_code
+        return agent.api.ask("PUT", f"/v1/agent/{path}", body, headers={"X-Consul-Token": token["SecretID"]}).status_code
 
     eventually(lambda: as_holder(old, "service/register", {"Name": "far", "Check": {"TTL": "1h", "Status": "passing"}}) == 200, SOON_S)
     one.cli("rotate", "token", "far", f"-file={file}")
