@@ -197,7 +197,7 @@ def test_a_client_command_imports_neither_a_server_library_nor_anything_slow(age
 
 SHARED = """
 rostra rostra.version rostra.errors rostra.hidden rostra.common rostra.common.text rostra.common.terminal rostra.common.text.text_files
-rostra.cli rostra.cli.entry rostra.cli.main rostra.cli.exits rostra.cli.flags rostra.cli.output rostra.cli.commands
+rostra.cli rostra.cli.entry rostra.cli.main rostra.cli.exits rostra.cli.failover rostra.cli.flags rostra.cli.output rostra.cli.commands
 rostra.cli.http_api rostra.cli.http_wire rostra.client rostra.client.errors rostra.client.settings
 rostra.connecting rostra.connecting.blocking rostra.connecting.keepalive rostra.connecting.rules
 """
