@@ -10,6 +10,7 @@ from rostra.common.text.durations import format_duration
 from rostra.config.key import Key, Kind, Support, Value
 from rostra.config.keys import GROUPS, SETTINGS
 from rostra.config.load import Loaded
+from rostra.config.merged import DEFAULT
 from rostra.config.settings import Settings
 from rostra.hidden import SECRET_NAME, shown_url
 
@@ -25,6 +26,12 @@ def as_text(loaded: Loaded) -> str:
         if lines:
             sections.append("\n".join([f"# {title}", *lines]))
     return "\n\n".join(sections) + "\n"
+
+
+def as_short_text(loaded: Loaded) -> str:
+    """Returns the lines of ``as_text`` for the settings that were set, or derived from those or from the machine."""
+    keys = (key for _, rows in GROUPS for key in rows if _is_shown(key, loaded))
+    return "".join(f"{_line(key, loaded)}\n" for key in keys if key.path in loaded.given or not loaded.origins[key.path].endswith(DEFAULT))
 
 
 def as_json(loaded: Loaded) -> str:

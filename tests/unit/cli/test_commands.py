@@ -260,6 +260,17 @@ def test_validate_shows_the_effective_configuration_of_files_directories_and_fur
     assert not agent.requests
 
 
+def test_validate_prints_the_defaults_only_on_request_and_in_json(rostra: Rostra, tmp_path: Path) -> None:
+    flags = ("--", "-server", "-bootstrap", f"-data-dir={tmp_path}", '-hcl=retry_interval = "30s"')
+    short, whole = rostra("validate", *flags).out, rostra("validate", "-defaults", *flags).out
+    assert len(short.splitlines()) < 25
+    for text in ('retry_interval = "30s"', 'advertise_addr = "127.0.0.1"', "A lone server listens only on", "\nConfiguration is valid!\n"):
+        assert (text in short, text in whole) == (True, True), text
+    for text in ("ports.dns = 8600", "a lock delay of 15 s"):
+        assert (text in short, text in whole) == (False, True), text
+    assert json.loads(rostra("validate", "-format=json", *flags).out)["ports"]["dns"] == 8600
+
+
 def test_validate_reports_every_problem_with_its_location(rostra: Rostra, tmp_path: Path) -> None:
     file = tmp_path / "a.json"
     file.write_text('{"nod_name": "a",\n "ports": {"http": "x"}}')

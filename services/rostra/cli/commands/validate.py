@@ -5,9 +5,10 @@ from collections.abc import Sequence
 
 from rostra.cli.flags import Parser
 from rostra.cli.output import print_error, print_line, print_text
-from rostra.config.effective import as_json, as_text
+from rostra.config.effective import as_json, as_short_text, as_text
 from rostra.config.load import Sources
 from rostra.config.node_review import is_for_services, load_node
+from rostra.config.strict_defaults import GENERAL_NOTES
 from rostra.errors import BadRequest
 lazy from rostra.agent.tls.certificates import ProcessCertificates
 lazy from rostra.agent.tls.own_name import require_own_name
@@ -17,8 +18,8 @@ def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "validate",
         """
-        Reads the files and directories, and the environment, as rostra agent would, reports every problem, and prints the effective
-        configuration: each setting with its source, secrets hidden. Certificates are read and checked as well. Arguments after -- are
+        Reads the files and directories, and the environment, as rostra agent would, reports every problem, and prints what was set
+        or follows from it: each setting with its source, secrets hidden. Certificates are read and checked as well. Arguments after -- are
         treated as agent flags. It starts nothing and contacts no agent.
 
         A configuration with full_gateway, an address for gossip, or a grpc_addr without a port is checked for each of the five services
@@ -27,9 +28,16 @@ def run(arguments: Sequence[str]) -> None:
         arguments="FILE_OR_DIR... [-- AGENT_FLAG...]",
     )
     parser.value("config-format", "Read every file as json or hcl, regardless of its name.", metavar="format", choices=("hcl", "json"))
+    parser.switch("defaults", "Also print the settings that have their default, and all defaults that are stricter than Consul's.")
     parser.switch("quiet", "Report problems only.")
     parser.switch("services", "Validate the configuration for each of the five services, even without those settings.")
-    parser.value("format", "Output format; json is a single object.", default="pretty", metavar="format", choices=("pretty", "json"))
+    parser.value(
+        "format",
+        "Output format; json is a single object with the defaults.",
+        default="pretty",
+        metavar="format",
+        choices=("pretty", "json"),
+    )
     own, agent_flags = split_at_dashes(arguments)
     options = parser.parse(own)
     sources = Sources([*as_flags(options.config_format, options.arguments), *agent_flags], os.environ)
@@ -47,9 +55,11 @@ def run(arguments: Sequence[str]) -> None:
     if options.format == "json":
         print_text(as_json(loaded))
     elif not options.quiet:
-        print_text(as_text(loaded))
-        if loaded.notes:
-            print_text("".join(f"\n# {line}" for line in ("Stricter than Consul", *loaded.notes)) + "\n")
+        print_text(as_text(loaded) if options.defaults else as_short_text(loaded))
+        if notes := [note for note in loaded.notes if options.defaults or note not in GENERAL_NOTES]:
+            print_text("".join(f"\n# {line}" for line in ("Stricter than Consul", *notes)) + "\n")
+        if not options.defaults:
+            print_line("\n# Add -defaults to see the other settings, and the other defaults that are stricter than Consul's.")
         print_line("\nConfiguration is valid!")
 
 
