@@ -292,13 +292,24 @@ def _text_of(path: Path) -> str:
 def _enforce(merged: Merged, path: str, value: Value, diagnostics: Diagnostics) -> None:
     """Sets a fixed value, and reports a problem if a source has set another one."""
     if path in merged.given and _normalized(path, merged.values[path]) != _normalized(path, value):
-        problem = (
-            f"remove {path}: with -init, -init-from or -invite it is {shown(value) if value or value is False else 'set by the agent'}"
-        )
+        fixed = shown(value) if value or value is False else "set by the agent"
+        problem = f"remove {path}: in a secure cluster (-init, -init-from or -invite) it is {fixed}"
+        if path == "bootstrap_expect":
+            problem = f"remove {path}: {_why_no_bootstrap_expect(merged)}. Only servers that start with -init-from cluster.json use it"
         if path == "server" and (merged.values["invite"] or merged.values["invite_file"]):
             problem = f"this invitation is for a {'server' if value else 'client'}: rostra invite -server creates server invitations"
         diagnostics.problem(merged.origin(path), problem)
     _set_as_given(merged, path, value)
+
+
+def _why_no_bootstrap_expect(merged: Merged) -> str:
+    if merged.values["init_from"]:
+        return "-init-from names a backup, from which this server starts the cluster alone"
+    if merged.values["init"]:
+        return "with -init, this server starts the cluster alone"
+    if merged.values["invite"] or merged.values["invite_file"]:
+        return "with an invitation, this node joins a cluster that exists"
+    return "this node already belongs to a secure cluster"
 
 
 def _normalized(path: str, value: Value) -> Value:

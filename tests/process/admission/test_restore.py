@@ -53,7 +53,7 @@ def test_a_restore_keeps_a_newer_client_and_revives_nothing(tmp_path: Path) -> N
 
         done = client.run("snapshot", "restore", file)
         assert (done.returncode, done.stdout) == (0, "Restored snapshot\n"), done.stderr
-        assert f"Token {leaked['AccessorID']} (leaked) stays deleted" in done.stderr
+        assert f"Token {leaked['AccessorID']} (leaked) is in the backup, but was not restored" in done.stderr
         assert f"Management token {first['AccessorID']}" in done.stderr
         assert server.api.get("/v1/kv/kept?raw").json() == "value"
         assert not is_valid(server, leaked["SecretID"])

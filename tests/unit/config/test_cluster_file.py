@@ -69,7 +69,7 @@ def test_a_backup_implies_init(loaded: Load, tmp_path: Path, content: bytes | No
         (FILE.text.encode(), [f"-invite={FILE.invite(for_servers=True).text}"], "conflicts with init_from"),
         (FILE.text.encode(), ["-server=false"], "remove server:"),
         (replace(FILE, servers=()).text.encode(), ["-bootstrap-expect=3"], "add -retry-join"),
-        (gzip.compress(b""), ["-bootstrap-expect=3"], "remove bootstrap_expect"),
+        (gzip.compress(b""), ["-bootstrap-expect=3"], "remove bootstrap_expect: -init-from names a backup"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )

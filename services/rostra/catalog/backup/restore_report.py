@@ -9,7 +9,6 @@ to policies and roles. The *authority* is the CA.
 """
 
 import logging
-from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
@@ -34,6 +33,9 @@ KEEPS_PERMISSIONS: Final = "keeps its present rights"
 _LOGGED_CHANGES: Final = {ADDED: "added", REMOVED: "removed", STAYS_DELETED: "not restored", KEEPS_PERMISSIONS: "current permissions kept"}
 """The log's wording of each change. The constants themselves are values in the API."""
 
+MAX_NAMED: Final = 3
+"""The maximum number of tokens that one warning names."""
+
 INIT_FROM_ADVICE: Final = "Its clients need a new invitation. To keep them, bootstrap a new cluster with -init-from FILE"
 
 
@@ -51,8 +53,6 @@ class TrustReport:
         self.warnings: list[str] = []
         self._terms = terms
         self._origin = origin_of(terms, cluster_secrets)
-        self._ordinary_counts: Counter[str] = Counter()
-        """By kind of change, the number of tokens that are neither management tokens nor admissions."""
         self._tokens_by_rank: tuple[list[TokenChange], ...] = ([], [], [])
         self._links: list[str] = []
 
@@ -103,7 +103,6 @@ class TrustReport:
             self._links.append(shown(link_name(token)))
         rank = 0 if is_management_token else 2 if is_admission(token) else 1
         self._tokens_by_rank[rank].append(TokenChange(shown(token.accessor_id), shown(token.description), change, is_management_token))
-        self._ordinary_counts[change] += rank == 1
 
     def _add_warnings(self) -> None:
         """Summarizes the changes as warnings."""
@@ -114,9 +113,11 @@ class TrustReport:
                 "revoked after the backup, run rostra link revoke again"
             )
         if self._origin is BackupOrigin.THIS:
-            if self._ordinary_counts[STAYS_DELETED] and not self._terms.revives_tokens:
+            revivable = [each.accessor_id for each in self._tokens_by_rank[1] if each.change == STAYS_DELETED]
+            if revivable and not self._terms.revives_tokens:
+                more = f" and {len(revivable) - MAX_NAMED:,} more" if len(revivable) > MAX_NAMED else ""
                 warn(
-                    f"Deleted ordinary tokens that were not restored: {self._ordinary_counts[STAYS_DELETED]}. "
+                    f"Tokens that were deleted after the backup stay deleted: {', '.join(revivable[:MAX_NAMED])}{more}. "
                     "To restore them, add -revive-tokens"
                 )
         elif self._origin is BackupOrigin.LOST:

@@ -23,7 +23,7 @@ def run(arguments: Sequence[str]) -> int:
 
             rostra acl explain -token-of 5acc GET /v1/catalog/services
 
-        The exit code is 0 if the request is allowed, and 2 if it is denied.
+        The exit code is 0 if the request is allowed, even if its response is filtered, and 2 if it is denied.
         """,
         arguments="[TOKEN] METHOD PATH",
     )
@@ -55,22 +55,28 @@ def run(arguments: Sequence[str]) -> int:
 
 
 def _format_explanation(response: Mapping[str, Any], request: str) -> str:
-    outcome = "Allowed" if response["Allowed"] else "Denied"
+    filtered = {each["Resource"] for each in response.get("Decisions") or () if each.get("Hides") and not each["Allowed"]}
+    outcome = "Denied" if not response["Allowed"] else "Allowed, but filtered" if filtered else "Allowed"
     decisions = [_format_decision(decision, request_is_allowed=response["Allowed"]) for decision in response.get("Decisions") or ()]
-    return f"{outcome}: {request}\n\n" + ("\n".join(decisions) or "It needs no right.\n")
+    if response["Allowed"] and filtered:
+        empty = "the status is 404" if filtered == {"key"} and " /v1/kv/" in request else "it looks as if nothing exists"
+        decisions.append(f"The response omits what the token may not read. If that is everything, {empty}.\n")
+    return f"{outcome}: {request}\n\n" + ("\n".join(decisions) or "It needs no permission.\n")
 
 
 def _format_decision(decision: Mapping[str, Any], *, request_is_allowed: bool) -> str:
     """Formats one authorization check: the required and the granted access, the deciding rule, and the consequence of a denial."""
     granted = {"": "nothing", "deny": "nothing"}.get(decision["Granted"], decision["Granted"])
+    if decision.get("Prefix") and not decision["Allowed"]:  # the rule that decides is the most restrictive one for these names
+        granted += " for some or all of them"
     lines = [f"{_subject(decision)}: needs {decision['Access']}, has {granted}"]
     if decision.get("Rule"):
         line = f", line {decision['Line']}" if decision.get("Line") else ""
         lines.append(f"   policy {decision['Policy']}{line}: {decision['Rule']}")
     else:
-        lines.append("   no rule is for it: the default policy decides")
-    if request_is_allowed and not decision["Allowed"]:
-        lines.append("   the answer lacks these entries" if decision.get("Hides") else "   not required: another permission is sufficient")
+        lines.append("   no rule matches: the default policy decides")
+    if request_is_allowed and not (decision["Allowed"] or decision.get("Hides")):
+        lines.append("   not required: another permission is sufficient")
     return "\n".join(lines) + "\n"
 
 

@@ -17,7 +17,12 @@ from rostra.common.model.sessions import Session
 
 MAX_SHOWN: Final = 200
 """The maximum number of characters of a name or a problem in a report."""
-_CHANGE_TEXTS: Final = {"comes": "was added", "goes": "was removed", "keeps its present rights": "keeps its current permissions"}
+_CHANGE_TEXTS: Final = {
+    "comes": "was added",
+    "goes": "was removed, because it is not in the backup",
+    "stays deleted": "is in the backup, but was not restored",
+    "keeps its present rights": "keeps its current permissions",
+}
 """How a report prints a ``TokenChange.change``. The values themselves are part of the API."""
 
 

@@ -66,7 +66,7 @@ async def test_the_same_cluster_gets_its_data_and_nothing_that_was_revoked(
     assert "used up" in str(cluster.refusal(AdmitNode(Token("x", "y"), "once")))
     assert changes(restored) == {"since": "goes"} | dict.fromkeys(("first-a", "leaked", "revoked", "stolen"), "stays deleted")
     assert restored.tokens[0].is_management
-    assert restored.warnings == ("Deleted ordinary tokens that were not restored: 1. To restore them, add -revive-tokens",)
+    assert restored.warnings == ("Tokens that were deleted after the backup stay deleted: leaked. To restore them, add -revive-tokens",)
     assert {vars(line).get("accessor") for line in caplog.records} >= {"first-a", "leaked", "since"}
     assert "secret of" not in f"{restored}{[vars(line) for line in caplog.records]}"
 

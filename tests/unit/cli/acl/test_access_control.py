@@ -79,13 +79,13 @@ def test_a_request_that_the_default_policy_allows_is_explained(rostra: Rostra, a
     outcome = rostra("acl", "explain", "GET", "/v1/operator/raft/configuration")
     assert sent(agent) == {"Token": "", "Method": "GET", "Path": "/v1/operator/raft/configuration"}
     assert outcome.code == exits.OK
-    assert outcome.out.endswith("\noperator: needs read, has write\n   no rule is for it: the default policy decides\n")
+    assert outcome.out.endswith("\noperator: needs read, has write\n   no rule matches: the default policy decides\n")
     assert json.loads(rostra("acl", "explain", "-format=json", "GET", "/v1/x").out) == agent.responses[EXPLAIN]
 
 
 def test_the_token_to_explain_may_be_named_by_the_beginning_of_its_accessor_id(rostra: Rostra, agent: FakeAgent) -> None:
     agent.responses |= {EXPLAIN: {"Allowed": True}, "GET /v1/acl/tokens": [TOKEN, {**TOKEN, "AccessorID": "other"}]}
-    assert rostra("acl", "explain", "-token-of", "acce", "GET", "/v1/x").out == "Allowed: GET /v1/x\n\nIt needs no right.\n"
+    assert rostra("acl", "explain", "-token-of", "acce", "GET", "/v1/x").out == "Allowed: GET /v1/x\n\nIt needs no permission.\n"
     assert sent(agent) == {"Token": ACCESSOR, "Method": "GET", "Path": "/v1/x"}
 
 
@@ -292,9 +292,20 @@ def test_names_that_are_in_the_body_of_a_request_are_explained(rostra: Rostra, a
     assert sent(agent) == {"Token": "", "Method": "PUT", "Path": "/v1/catalog/register", "Names": {"service": "web"}}
     assert outcome.code == exits.OK
     assert outcome.out.endswith(
-        'every node that begins with "a": needs read, has nothing\n'
-        "   no rule is for it: the default policy decides\n   the answer lacks these entries\n"
+        'every node that begins with "a": needs read, has nothing for some or all of them\n'
+        "   no rule matches: the default policy decides\n\n"
+        "The response omits what the token may not read. If that is everything, it looks as if nothing exists.\n"
     )
+
+
+def test_a_filtered_read_is_not_simply_called_allowed(rostra: Rostra, agent: FakeAgent) -> None:
+    keys = {"Resource": "key", "Name": "config/", "Access": "read", "Allowed": False, "Granted": "", "Prefix": True, "Hides": True}
+    agent.responses[EXPLAIN] = {"Allowed": True, "Decisions": [keys]}
+    first, *_, last = rostra("acl", "explain", "GET", "/v1/kv/config/?recurse").out.splitlines()
+    assert (first, last.endswith("the status is 404.")) == ("Allowed, but filtered: GET /v1/kv/config/?recurse", True)
+    agent.responses[EXPLAIN] = {"Allowed": True, "Decisions": [keys | {"Allowed": True, "Granted": "read"}]}
+    out = rostra("acl", "explain", "GET", "/v1/kv/config/?recurse").out
+    assert (out.startswith("Allowed: "), "omits" in out) == (True, False)
 
 
 @pytest.mark.ci

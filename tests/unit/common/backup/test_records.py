@@ -10,8 +10,8 @@ from rostra.common.backup.records import TokenChange
     ("change", "line"),
     [
         (TokenChange("a1", "web", ADDED), "Token a1 (web) was added"),
-        (TokenChange("a1", "", REMOVED, is_management=True), "Management token a1 was removed"),
-        (TokenChange("a1", "web", STAYS_DELETED), "Token a1 (web) stays deleted"),
+        (TokenChange("a1", "", REMOVED, is_management=True), "Management token a1 was removed, because it is not in the backup"),
+        (TokenChange("a1", "web", STAYS_DELETED), "Token a1 (web) is in the backup, but was not restored"),
         (TokenChange("a1", "web", KEEPS_PERMISSIONS), "Token a1 (web) keeps its current permissions"),
         (TokenChange("a1", "web", "is new in a later version"), "Token a1 (web) is new in a later version"),
     ],
