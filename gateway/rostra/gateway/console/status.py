@@ -41,7 +41,7 @@ from rostra.gateway.http.request import Request
 from rostra.gateway.status import verdicts
 from rostra.gateway.status.backups import backups_verdict, needs_mark
 from rostra.gateway.status.certificates import certificates
-from rostra.gateway.status.own_node import own_node_verdicts
+from rostra.gateway.status.own_node import MAINTENANCE, own_node_verdicts
 from rostra.gateway.status.runners import agentless_verdict, runners_verdict, unrun_checks_verdict
 from rostra.gateway.status.split_servers import disks_verdict
 from rostra.gateway.status.troubles import Observations, has_lost_cluster, rejection_verdict, trouble_verdicts
@@ -103,6 +103,8 @@ class StatusEndpoint(EndpointGroup):
         # A node that the servers reject can check no token, so even a caller without permissions learns of the rejection.
         if "agent" in hidden and (refusal := rejection_verdict(self._backends.processes())) is not None:
             found["identity"] = refusal
+        if MAINTENANCE in found:  # first, because it would be overlooked among the other passing verdicts
+            found = {MAINTENANCE: found[MAINTENANCE], **found}
         if request.permissions is UNCHECKED:
             found = {subject: verdicts.with_unchecked_token(verdict) for subject, verdict in found.items()}
         return {
@@ -191,7 +193,7 @@ class StatusEndpoint(EndpointGroup):
         return {"external": runners, "agentless": agentless_verdict(unrun.agentless) if unrun.HasField("agentless") else None}
 
     async def _check_own_node(self, request: Request, members: Awaitable[Sequence[Member] | None]) -> dict[str, Verdict]:
-        """Returns the problems that the catalog shows for this node, by subject. A server outage is left to another verdict."""
+        """Returns the problems and the maintenance that the catalog shows for this node. A server outage is left to another verdict."""
         name, reader = self._settings.node_name, self._backends.reader
         if self._backends.replica is not None or request.permissions is UNCHECKED or not reader.contact.known_leader:
             return {}

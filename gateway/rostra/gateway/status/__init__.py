@@ -4,7 +4,7 @@ is one item of ``rostra status``: a state, a description, and advice. The endpoi
 ``verdicts``       turns the facts into verdicts
 ``backups``        the verdict on whether the newest backup could restore the cluster
 ``troubles``       the verdicts on problems that processes and other nodes report about themselves
-``own_node``       the verdicts on what the leader has concluded about this node
+``own_node``       the verdicts on what the leader has concluded about this node, and on its maintenance
 ``split_servers``  the verdict on the disks of a server that runs as several processes
 ``versions``       the verdict on peers that are too old
 ``runners``        the verdict on whether any agent runs the checks of external nodes

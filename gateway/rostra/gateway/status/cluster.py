@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Container, Mapping, Sequence
 from typing import Final
 
-from rostra.common.model.autopilot import AutopilotConfiguration, AutopilotServer, AutopilotState
+from rostra.common.model.autopilot import NOT_A_MEMBER, AutopilotConfiguration, AutopilotServer, AutopilotState
 from rostra.common.model.election import Election, Voter
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.servers import DEV_JOIN_TAG, are_on_etcd, server_address
@@ -21,7 +21,7 @@ _GOSSIP_REASONS: Final[Mapping[str, str]] = {
     "failed": "gossip reports it as failed",
     "left": "it has left the cluster",
     "leaving": "it is leaving the cluster",
-    "none": "it is not a gossip member",
+    "none": NOT_A_MEMBER,
 }
 _EXPIRED: Final = "its certificate has expired"
 _NO_LEADER: Final = "This node sees no cluster leader, so writes fail."
@@ -140,6 +140,13 @@ def by_consensus(election: Election, expired: Container[str], in_gossip: Sequenc
         "servers": rows if shows_servers else [],
         "election": {"has_cluster": election.has_cluster, "missing": missing},
     }
+
+
+def absent_servers(cluster: Fields) -> list[str]:
+    """Returns the names of the servers that gossip knows to be gone. A name that a live server has is never among them."""
+    alive = {row["name"] for row in cluster["servers"] if row["serf_status"] == MemberStatus.ALIVE.value}
+    gone = (row["name"] for row in cluster["servers"] if row["reason"].startswith(tuple(_GOSSIP_REASONS.values())))
+    return [name for name in dict.fromkeys(gone) if name not in alive]
 
 
 def summary_of(cluster: Fields) -> Fields:

@@ -5,7 +5,7 @@ subject, such as network or clock. Each subject gets one verdict: a state with a
 """
 
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Final
 
 from msgspec import Struct
@@ -26,6 +26,10 @@ HEALTHY_TEXTS: Final = {
 """By subject, the text if there is no trouble. Other subjects have a verdict only while there is one."""
 REJECTION_KINDS: Final = ("new_cluster", "no_member", "log_lost", "log_diverged", "wrong_service")
 """The kinds of trouble that mean that the servers reject this node."""
+APPLICATION_KINDS: Final = ("token_gone", "watch_refused", "left_out", "shared_name", "route_clash")
+"""The kinds of trouble that are mistakes in the setup of a node's applications. They make only that node unhealthy."""
+ELSEWHERE: Final = "elsewhere"
+"""The subject that mentions such troubles of other nodes."""
 UNKNOWN_KIND: Final = TroubleKind(
     "progress", False, "The node reports a problem that this version does not recognize.", "Run rostra status on that node."
 )
@@ -51,7 +55,7 @@ class Observations(Struct, frozen=True):
 
 def trouble_verdicts(observed: Observations) -> dict[str, Verdict]:
     """Returns one verdict for each subject. A trouble of another node is at most a warning here; it is critical only in that node's own
-    status."""
+    status. One of ``APPLICATION_KINDS`` is only mentioned."""
     alive = [each for each in observed.members if each.status is MemberStatus.ALIVE]
     own = sorted({each for process in observed.processes for each in process.troubles})
     has_own = bool(observed.processes)  # if so, this node's tag says nothing new, and is a second behind
@@ -59,7 +63,22 @@ def trouble_verdicts(observed: Observations) -> dict[str, Verdict]:
         (each, member.name) for member in alive if not (has_own and member.name == observed.node) for each in troubles_in(member.tags)
     )
     verdicts = {subject: observed.incomplete or Verdict(State.PASSING, text) for subject, text in HEALTHY_TEXTS.items()}
-    return verdicts | {subject: found for subject in _SUBJECTS if (found := _subject_verdict(observed, subject, own, others))}
+    remote = {(each, node) for each, node in others if each.kind in APPLICATION_KINDS and node != observed.node}
+    others = [report for report in others if report not in remote]
+    verdicts |= {subject: found for subject in _SUBJECTS if (found := _subject_verdict(observed, subject, own, others))}
+    if remote:
+        verdicts[ELSEWHERE] = _elsewhere_verdict(remote)
+    return verdicts
+
+
+def _elsewhere_verdict(reports: Collection[tuple[Trouble, str]]) -> Verdict:
+    """Returns the passing verdict that names the other nodes with a problem in their applications."""
+    sentences = [
+        f"{nodes}: {sentences_of(KINDS[kind].text)[0]}"
+        for kind in APPLICATION_KINDS
+        if (nodes := some_names(node for each, node in reports if each.kind == kind))
+    ]
+    return Verdict(State.PASSING, f"Problems of applications on other nodes; run rostra status there. {' '.join(sentences)}")
 
 
 def rejection_verdict(processes: Sequence[NodeProcess]) -> Verdict | None:

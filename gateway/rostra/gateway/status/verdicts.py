@@ -7,6 +7,7 @@ texts unchanged.
 import enum
 import re
 import time
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
@@ -14,10 +15,12 @@ from msgspec import Struct
 
 from rostra.common.access.levels import Level, Resource
 from rostra.common.access.permissions import Permissions
+from rostra.common.model.autopilot import REJOINED
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.processes import LOST_LOCAL, NodeProcess, ProcessState
 from rostra.errors import FOR_CLIENTS
 from rostra.gateway.api.base.messages import Fields
+from rostra.gateway.status.cluster import absent_servers
 
 MB: Final = 1_000_000
 DISK_CRITICAL_BYTES: Final = 100 * MB
@@ -145,13 +148,7 @@ def servers_verdict(cluster: Fields, unreachable_reason: str, *, is_secure: bool
             return Verdict(state, text, advice)
         return Verdict(state, text, f"Start the servers that are down. If most are permanently lost, see {QUORUM_RECOVERY}.")
     if state is State.WARNING:
-        is_short, steps = cluster["voters"] < cluster["expected_voters"], []
-        if cluster["reasons"] or not is_short:
-            remove = "node remove" if is_secure else "force-leave"
-            steps.append(f"Run rostra status on each unhealthy server. To remove a permanently lost server: rostra {remove} NAME.")
-        if is_short:
-            steps.append(f"Start or add the missing servers. If the smaller cluster is intended: {SET_MIN_QUORUM}={cluster['voters']}.")
-        return Verdict(state, text, " ".join(steps))
+        return Verdict(state, text, _degraded_advice(cluster, is_secure=is_secure))
     if state is State.UNKNOWN:
         if "operator" in cluster["hidden"]:
             return forbidden("operator:read")
@@ -159,6 +156,26 @@ def servers_verdict(cluster: Fields, unreachable_reason: str, *, is_secure: bool
             return Verdict(state, f"{text} {ON_ETCD}", CHECK_ETCD)
         return query_failed("the leader does not respond", "Try again in a few seconds: an election may be in progress.")
     return Verdict(state, text)
+
+
+def _degraded_advice(cluster: Fields, *, is_secure: bool) -> str:
+    """Returns the advice for a cluster that has a quorum, but unhealthy or too few servers. It suggests a removal only for a server that
+    is gone, because the command removes by name, and would hit a server that has just rejoined."""
+    absent, steps = absent_servers(cluster), []
+    names = Counter(row["name"] for row in cluster["servers"])
+    unhealthy = [row for row in cluster["servers"] if row["reason"] and row["name"] not in absent]
+    rejoining = {row["name"] for row in unhealthy if names[row["name"]] > 1 or row["reason"].startswith(REJOINED)}
+    is_short = cluster["voters"] < cluster["expected_voters"]
+    if rejoining:
+        steps.append(f"Wait while {', '.join(sorted(rejoining))} rejoins: autopilot removes the old entry, unless its cleanup is disabled.")
+    if any(row["name"] not in rejoining for row in unhealthy) or not (rejoining or absent or is_short):
+        steps.append("Run rostra status on each unhealthy server.")
+    if absent:
+        remove = "node remove" if is_secure else "force-leave"
+        steps.append(f"Start {', '.join(absent)}, or check the gossip port. To remove a permanently lost server: rostra {remove} NAME.")
+    if is_short and not rejoining:
+        steps.append(f"Start or add the missing servers. If the smaller cluster is intended: {SET_MIN_QUORUM}={cluster['voters']}.")
+    return " ".join(steps)
 
 
 def _election_advice(cluster: Fields) -> str:

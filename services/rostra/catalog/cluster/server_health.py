@@ -9,7 +9,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from rostra.common.model.autopilot import AutopilotConfiguration, AutopilotServer, AutopilotState
+from rostra.common.model.autopilot import NOT_A_MEMBER, REJOINED, AutopilotConfiguration, AutopilotServer, AutopilotState
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.processes import down_roles
 from rostra.common.model.troubles import troubles_in
@@ -84,7 +84,9 @@ class ServerHealth:
             previous.last_index, previous.behind_since = last_index, None
         if last_index < observation.last_index and previous.behind_since is None:
             previous.behind_since = observation.now
-        reason = _gossip_problem(gossip, observation) or _raft_problem(member, contact_ms, previous, observation, settings)
+        reason = _gossip_problem(member.node_name, gossip, observation) or _raft_problem(
+            member, contact_ms, previous, observation, settings
+        )
         # ``member.unfit`` is the server's own explanation, or empty. Append it unless the reason already covers it.
         if member.unfit not in reason and not member.cannot_write:
             reason = f"{reason}; {member.unfit}" if reason else member.unfit
@@ -107,12 +109,13 @@ class ServerHealth:
         )
 
 
-def _gossip_problem(server: Member | None, observation: Observation) -> str:
+def _gossip_problem(name: str, server: Member | None, observation: Observation) -> str:
     """Returns why the server is unhealthy according to gossip, or an empty string."""
     if observation.servers is None:
         return "the leader's gossip role is not responding"
     if server is None:
-        return "it is not a gossip member"
+        has_successor = any(each.name == name and each.status is MemberStatus.ALIVE for each in observation.servers.values())
+        return REJOINED if has_successor else NOT_A_MEMBER
     if reason := _GOSSIP_PROBLEMS[server.status]:
         return reason
     if "catalog" in down_roles(server.tags):

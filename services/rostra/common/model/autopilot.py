@@ -1,11 +1,16 @@
 """Configuration of autopilot, and the health of the servers (https://developer.hashicorp.com/consul/api-docs/operator/autopilot)."""
 
 from collections.abc import Iterable, Sequence
+from typing import Final
 
 from msgspec import Struct
 
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.servers import EXPECT_TAG
+
+NOT_A_MEMBER: Final = "it is not a gossip member"
+REJOINED: Final = "this is its old entry; it has rejoined with a new ID"
+"""Two reasons why a server is unhealthy. The second applies if a live server has the same name, as after the loss of its data."""
 
 
 class AutopilotConfiguration(Struct, frozen=True):

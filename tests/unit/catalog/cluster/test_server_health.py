@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from rostra.catalog.cluster.server_health import Observation, ServerHealth
-from rostra.common.model.autopilot import AutopilotState
+from rostra.common.model.autopilot import NOT_A_MEMBER, REJOINED, AutopilotState
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.proto import autopilot_state_from_proto, autopilot_state_to_proto
 from rostra.common.role_clients.consensus import Configuration
@@ -50,6 +50,12 @@ def test_a_new_leader_claims_no_contact_and_no_term_for_a_server_that_has_not_an
 
 def test_the_leaders_own_full_disk_counts() -> None:
     assert summary(report([replace(THREE[0], cannot_write=True), *THREE[1:]])) == (False, 0, ["its disk is full", "", ""])
+
+
+@pytest.mark.parametrize(("status", "reason"), [(MemberStatus.ALIVE, REJOINED), (MemberStatus.FAILED, NOT_A_MEMBER)])
+def test_the_old_entry_of_a_wiped_server_is_named_as_such(status: MemberStatus, reason: str) -> None:
+    successor = replace(server("new", status), name=THREE[2].node_name)
+    assert summary(report(servers=[*ALL[:2], successor])) == (False, 0, ["", "", reason])
 
 
 def test_a_server_that_gossip_does_not_vouch_for_is_not_healthy() -> None:

@@ -11,7 +11,7 @@ from rostra.catalog.backup import schedule
 from rostra.common.access.levels import Level, Resource
 from rostra.common.access.permissions import Permissions, Policy
 from rostra.common.access.rules import Rule
-from rostra.common.model.autopilot import AutopilotConfiguration
+from rostra.common.model.autopilot import NOT_A_MEMBER, REJOINED, AutopilotConfiguration
 from rostra.common.model.election import Election, Voter
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.processes import NodeProcess, ProcessState
@@ -96,6 +96,21 @@ def test_the_advice_for_a_lost_server_is_the_command_that_removes_it(is_secure, 
     assert verdicts.servers_verdict(cluster, "", is_secure=is_secure).advice.endswith(
         f"To remove a permanently lost server: rostra {command} NAME."
     )
+
+
+@pytest.mark.parametrize(
+    ("others", "advice"),
+    [
+        ([server("s3", healthy=False, serf_status="none", reason=REJOINED)], "Wait while s3 rejoins"),
+        ([server("s3", healthy=False, serf_status="none", reason=NOT_A_MEMBER), server("s3")], "Wait while s3 rejoins"),
+        ([server("s3", healthy=False, last_contact_ms=9000), server("s3", voter=False)], "Wait while s3 rejoins"),
+        ([server("s3", healthy=False, reason="its disk is full")], "Run rostra status on each unhealthy server."),
+    ],
+    ids=["before it is added", "at a leader of 0.12", "with a new store", "alive"],
+)
+def test_the_removal_of_a_live_server_is_never_advised(others, advice):
+    verdict = verdicts.servers_verdict(seen(by_autopilot(state(server("s2"), *others))), "", is_secure=True)
+    assert (verdict.state, verdict.advice.startswith(advice), "node remove" in verdict.advice) == ("warning", True, False)
 
 
 @pytest.mark.parametrize(("status", "expected"), [(MemberStatus.ALIVE, "warning"), (MemberStatus.LEFT, "passing")])

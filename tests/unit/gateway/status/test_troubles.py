@@ -9,7 +9,7 @@ from rostra.common.model.members import MemberStatus
 from rostra.common.model.processes import NodeProcess, ProcessState
 from rostra.common.model.troubles import KINDS, MAX_TAG_CHARACTERS, Trouble, trouble_tag, troubles_in
 from rostra.gateway.status import verdicts
-from rostra.gateway.status.troubles import HEALTHY_TEXTS, Observations, rejection_verdict, trouble_verdicts
+from rostra.gateway.status.troubles import APPLICATION_KINDS, HEALTHY_TEXTS, Observations, rejection_verdict, trouble_verdicts
 from tests.unit.gateway.console.servers import with_tags
 
 ROOT = Path(__file__).parents[4]
@@ -32,8 +32,18 @@ def test_each_kind_is_named_here_and_if_it_is_gossiped_at_every_other_node(name)
     assert not_passing(here) == {kind.subject: "critical" if kind.is_critical else "warning"}
     assert (here[kind.subject].text, here[kind.subject].advice) == (f"here: {kind.text} By 7 s.", kind.advice)
     there = judged(members=[with_tags("far", trouble=trouble_tag([Trouble(name)]))])
-    assert not_passing(there) == ({kind.subject: "warning"} if kind.is_gossiped else {})
-    assert (there[kind.subject].text == f"far: {kind.text}") == kind.is_gossiped
+    if name in APPLICATION_KINDS:
+        assert (not_passing(there), f"far: {verdicts.sentences_of(kind.text)[0]}" in there["elsewhere"].text) == ({}, True)
+    else:
+        assert not_passing(there) == ({kind.subject: "warning"} if kind.is_gossiped else {})
+        assert (there[kind.subject].text == f"far: {kind.text}") == kind.is_gossiped
+
+
+def test_a_deleted_application_token_is_a_warning_only_on_its_own_node():
+    members = [with_tags("here", trouble="token_gone"), with_tags("far", trouble="token_gone,clock_off")]
+    found = trouble_verdicts(Observations("here", (), members, lambda name: True, None))
+    assert not_passing(found) == {"access": "warning", "clock": "warning"}
+    assert ("far" in found["access"].text, "far: The token" in found["elsewhere"].text) == (False, True)
 
 
 def test_only_a_refusal_of_the_node_is_reported_without_permissions_and_only_in_fixed_words():
