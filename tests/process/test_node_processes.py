@@ -106,6 +106,17 @@ def test_each_process_is_listed_over_http_and_grpc(whole: Deployment) -> None:
     assert [each.name for each in response.processes] == [each["Name"] for each in listed]
 
 
+def test_the_process_that_has_the_shared_metrics_port_reports_it_so_that_no_other_warns(whole: Deployment) -> None:
+    def listeners() -> list[str]:
+        response = stub.ListProcesses(processes_pb2.ListProcessesRequest(), timeout=LIMIT_S)
+        return [each.name for each in response.processes if each.metrics_address]
+
+    with grpc.insecure_channel(whole.grpc_address, options=[("grpc.enable_http_proxy", 0)]) as channel:
+        stub = processes_pb2_grpc.NodeServiceStub(channel)
+        assert len(eventually(listeners, LIMIT_S)) == 1
+    assert [name for name, each in whole.running.items() if "metrics port: cannot listen" in each.output] == []
+
+
 def test_a_reload_reaches_dns_and_the_gateway(whole: Deployment) -> None:
     def seen() -> tuple[int, int]:
         headers = {"Origin": f"http://{whole.http_address}"}

@@ -316,6 +316,7 @@ class NodeProcess(_message.Message):
     LOG_NODE_ID_FIELD_NUMBER: _builtins.int
     LACKS_VOTE_FIELD_NUMBER: _builtins.int
     HAS_UNSENT_FAILURE_FIELD_NUMBER: _builtins.int
+    METRICS_ADDRESS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Its first role, with a number if several processes have it: "dns", "dns-2"."""
     state: _builtins.str
@@ -354,6 +355,8 @@ class NodeProcess(_message.Message):
     """Whether it runs the consensus of a server that is not a voter."""
     has_unsent_failure: _builtins.bool
     """Whether its local role has a failed check or a deregistration that the catalog lacks, so that a dead instance may still be in DNS."""
+    metrics_address: _builtins.str
+    """Its metrics_addr, if it listens there itself."""
     @_builtins.property
     def roles(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """"gossip", "consensus", "catalog", "local", "dns", "gateway" or "observer"."""
@@ -390,10 +393,11 @@ class NodeProcess(_message.Message):
         log_node_id: _builtins.str = ...,
         lacks_vote: _builtins.bool = ...,
         has_unsent_failure: _builtins.bool = ...,
+        metrics_address: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["disk", b"disk"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "advertise_address", b"advertise_address", "advertise_wan_address", b"advertise_wan_address", "disk", b"disk", "has_started", b"has_started", "has_unsent_failure", b"has_unsent_failure", "host", b"host", "id", b"id", "keeps_secrets", b"keeps_secrets", "lacks_vote", b"lacks_vote", "log_node_id", b"log_node_id", "name", b"name", "pid", b"pid", "pinned_cluster", b"pinned_cluster", "reason", b"reason", "roles", b"roles", "secrets_epoch", b"secrets_epoch", "shared_metrics_address", b"shared_metrics_address", "state", b"state", "troubles", b"troubles", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "advertise_address", b"advertise_address", "advertise_wan_address", b"advertise_wan_address", "disk", b"disk", "has_started", b"has_started", "has_unsent_failure", b"has_unsent_failure", "host", b"host", "id", b"id", "keeps_secrets", b"keeps_secrets", "lacks_vote", b"lacks_vote", "log_node_id", b"log_node_id", "metrics_address", b"metrics_address", "name", b"name", "pid", b"pid", "pinned_cluster", b"pinned_cluster", "reason", b"reason", "roles", b"roles", "secrets_epoch", b"secrets_epoch", "shared_metrics_address", b"shared_metrics_address", "state", b"state", "troubles", b"troubles", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -794,22 +798,26 @@ class DnsOutcome(_message.Message):
     CODE_FIELD_NUMBER: _builtins.int
     ANSWERED_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
+    IS_ALIAS_FIELD_NUMBER: _builtins.int
     code: _builtins.str
     """The response code, for example "SERVFAIL"."""
     answered: _builtins.bool
     """Whether the response has a record."""
     reason: _builtins.str
     """The text of its extended error, if any."""
+    is_alias: _builtins.bool
+    """Whether the response has only CNAME records, without the address of their target."""
     def __init__(
         self,
         *,
         code: _builtins.str = ...,
         answered: _builtins.bool = ...,
         reason: _builtins.str = ...,
+        is_alias: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["answered", b"answered", "code", b"code", "reason", b"reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["answered", b"answered", "code", b"code", "is_alias", b"is_alias", "reason", b"reason"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

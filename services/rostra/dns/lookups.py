@@ -38,11 +38,13 @@ class Lookups(DnsLookups):
                 return DnsName("outside" if form is None else "other", datacenter=datacenter)
 
     async def resolve(self, name: str) -> DnsResult:
-        """Tries A, AAAA and SRV in turn, until a query returns a record or an error."""
+        """Tries A, AAAA and SRV in turn, until a query returns a record or an error. An alias may lead to an IPv6 address only."""
         if not (labels := _labels(name)):
             return DnsResult("FORMERR")
         for qtype in (RRType.A, RRType.AAAA, RRType.SRV):
             result = await self._query(labels, qtype)
+            if qtype == RRType.A and result.is_alias:
+                continue
             if result.answered or result.code != "NOERROR":
                 break
         return result
@@ -56,7 +58,8 @@ class Lookups(DnsLookups):
         code = dnslib.RCODE[response.header.rcode]
         options = (option for record in response.ar if record.rtype == dnslib.QTYPE.OPT for option in record.rdata)
         reason = next((bytes(each.data[2:]).decode(errors="replace") for each in options if each.code == OPTION_EXTENDED_ERROR), "")
-        return DnsResult(code, code != "SERVFAIL" and bool(response.rr or response.header.tc), reason)
+        is_alias = {record.rtype for record in response.rr} == {dnslib.QTYPE.CNAME} and not response.header.tc
+        return DnsResult(code, code != "SERVFAIL" and bool(response.rr or response.header.tc), reason, is_alias=is_alias)
 
 
 def _labels(name: str) -> tuple[bytes, ...]:

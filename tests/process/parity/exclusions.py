@@ -209,7 +209,7 @@ NOT_COMPARED: Final = {
         *_fields("ListDatacentersResponse", "known coordinates"),
         *_fields("ResolveAclTokenResponse", "policies roles"),
         *_fields("NodeProcess", "id has_started shared_metrics_address troubles advertise_address advertise_wan_address disk"),
-        *_fields("NodeProcess", "keeps_secrets secrets_epoch pinned_cluster log_node_id lacks_vote has_unsent_failure"),
+        *_fields("NodeProcess", "keeps_secrets secrets_epoch pinned_cluster log_node_id lacks_vote has_unsent_failure metrics_address"),
         "Node.coordinate",
         "Check.status_since_ns",
         "ServiceSummary.instances",

@@ -26,7 +26,7 @@ class NodeLookups(DnsLookups):
             return await self._own.resolve(name)
         outcomes = await self._node.order(ProcessOrder(dns_name=name))
         found = [each.dns for each in outcomes.done.values() if each.HasField("dns")]
-        if results := [DnsResult(each.code, each.answered, each.reason) for each in found]:
+        if results := [DnsResult(each.code, each.answered, each.reason, is_alias=each.is_alias) for each in found]:
             return max(results, key=lambda each: (each.answered, not each.is_failure))
         if all(outcomes.missed.get(each) == ORDER_TIMED_OUT for each in others):
             return DnsResult(TIMEOUT, reason="the dns process is not responding")

@@ -38,10 +38,13 @@ lazy from rostra.consensus.service.engine import Engine
 log = logging.getLogger("rostra.agent")
 
 RETRY_DELAY_S: Final = 1.0
+RETRIES_BEFORE_WARNING: Final = 10
+"""The time that another process of the node gets to report that it has the port, in retries."""
 REQUEST_TIMEOUT_S: Final = 5.0
 WRITE_TIMEOUT_S: Final = 60.0
 """A client that reads nothing between two checks at this interval is disconnected."""
 MAX_HEAD_BYTES: Final = 8192
+_UP_STATES: Final = frozenset(state.value for state in ProcessState if state.is_up)
 
 
 class _HttpPort(ABC):
@@ -104,8 +107,8 @@ class StartupProbes(_HttpPort):
 class MetricsPort(_HttpPort):
     """Serves the metrics and the health probes of a running process.
 
-    With ``may_share``, an address that is in use is no error; this process binds it once it becomes free. ``disconnection`` returns why the
-    process has no contact with a leader, or an empty string.
+    With ``may_share``, an address that is in use is no error; this process binds it once it becomes free. It warns only if the listener
+    is not one of the node's processes. ``disconnection`` returns why the process has no contact with a leader, or an empty string.
     """
 
     name = "metrics port"
@@ -134,9 +137,11 @@ class MetricsPort(_HttpPort):
         except AddressTaken as error:
             if not self._may_share:
                 raise
-            log.warning("%s; if another process of this node uses the port, it serves the metrics of all processes", error)
+            log.info(
+                "metrics port in use, normally by the process that serves all of this node's metrics", extra={"address": self._address}
+            )
             self._node.own.shared_metrics_address = self._address
-            self._take_over_task = asyncio.create_task(self._take_over(), name=self.name)
+            self._take_over_task = asyncio.create_task(self._take_over(error), name=self.name)
 
     async def stop(self) -> None:
         if self._take_over_task is not None:
@@ -163,13 +168,30 @@ class MetricsPort(_HttpPort):
         """Whether another process of the node has the same metrics address."""
         return self._take_over_task is not None or any(each.shared_metrics_address == self._address for each in self._node.listed())
 
-    async def _take_over(self) -> None:
+    async def _listen(self) -> None:
+        await super()._listen()
+        self._node.own.metrics_address = self._address
+
+    async def _take_over(self, error: AddressTaken) -> None:
         """Retries binding the port until the process that has it releases it."""
+        unexplained = 0
         while True:
             await asyncio.sleep(RETRY_DELAY_S)
             with contextlib.suppress(RostraError):
                 await self._listen()
                 return
+            unexplained = 0 if self._may_belong_to_node() else unexplained + 1
+            if unexplained == RETRIES_BEFORE_WARNING:
+                log.warning("%s. No process of this node reports that it has the port, so this one's metrics may not be served", error)
+
+    def _may_belong_to_node(self) -> bool:
+        """Whether a process of this node on this host has the port, or that is unknown because gossip does not respond."""
+        host = socket.gethostname()
+        return any(
+            each.state == ProcessState.UNKNOWN.value
+            or (each.state in _UP_STATES and (each.host, each.metrics_address) == (host, self._address))
+            for each in self._others()
+        )
 
     async def _respond(self, target: bytes) -> tuple[str, str, bytes]:
         path, _, query = target.partition(b"?")

@@ -64,6 +64,8 @@ class OwnProcess:
         self.tokens = tokens
         self.started = asyncio.Event()
         """Set when all listeners are open."""
+        self.metrics_address = ""
+        """The metrics address, if this process listens there."""
         self.shared_metrics_address = ""
         """The metrics address, if this process found it in use, usually by another process of the node."""
         self.secrets_epoch: Callable[[], int] | None = None
@@ -132,6 +134,7 @@ class OwnProcess:
             keeps_secrets=self.secrets_epoch is not None,
             secrets_epoch=self.secrets_epoch() if self.secrets_epoch is not None else 0,
             has_started=self.started.is_set(),
+            metrics_address=self.metrics_address,
             shared_metrics_address=self.shared_metrics_address,
             disk=self.disk,
             advertise_address=self._addresses.advertise,
@@ -207,7 +210,8 @@ class OwnProcess:
                 if self.dns is not None:
                     await self.started.wait()
                     result = await self.dns.resolve(order.dns_name)
-                    return OrderOutcome(dns=DnsOutcome(code=result.code, answered=result.answered, reason=result.reason))
+                    outcome = DnsOutcome(code=result.code, answered=result.answered, reason=result.reason, is_alias=result.is_alias)
+                    return OrderOutcome(dns=outcome)
             case "leaving_ms":
                 self._drain_s = order.leaving_ms / 1000
                 await self.stop_elections()

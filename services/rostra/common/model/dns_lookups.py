@@ -27,6 +27,8 @@ class DnsResult(Struct, frozen=True):
     answered: bool = False
     reason: str = ""
     """The extended error (RFC 8914), if there is one."""
+    is_alias: bool = False
+    """Whether the response has only CNAME records, without the address of their target. A test query uses no recursor."""
 
     @property
     def is_failure(self) -> bool:
