@@ -123,7 +123,7 @@ def _meaning(key: Key) -> str:
 
 def command_line() -> Page:
     yield "# Commands"
-    yield "The output of `rostra -h` and `rostra COMMAND -h`. `rostra completion bash|zsh|fish` sets up shell completion."
+    yield "The output of `rostra help -all` and `rostra COMMAND -h`. `rostra completion bash|zsh|fish` sets up shell completion."
     known = {command.command: command for command in commands()}
     common = known["reload"].flags
     shared = [flag for flag in known["acl policy list"].flags if flag.name in SHARED_FLAGS]

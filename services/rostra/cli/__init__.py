@@ -6,6 +6,7 @@
 ``flags``       parses flags; ``files`` and ``definitions`` read the files that they name
 ``http_api``    the HTTP client, on top of ``http_wire``; ``console_data`` reads the data of the web console
 ``output``      prints tables and JSON; ``exits`` has the exit codes
+``listings``    what the lists of sessions, failing checks and maintenance share
 ``acl``         what the commands for access control share
 ``kv``          what the commands for keys and locks share
 ``explain``     what ``rostra explain`` requests from its own agent

@@ -40,13 +40,13 @@ class CommandText(NamedTuple):
 
 
 def commands() -> Iterator[CommandText]:
-    """Yields every command in the order of ``rostra -h``, which lists the server commands first."""
+    """Yields every command in the order of ``rostra help -all``, which lists the server commands first."""
     server_flags = tuple(sorted(_server_flags()))
     for name, summary in SERVERS.items():
         yield CommandText(name, summary, server_flags)
     for name, summary in COMMANDS.items():
         if name == "help":  # its arguments name the command to describe
-            yield CommandText(name, summary, (), "[COMMAND]")
+            yield CommandText(name, summary, (FlagText("all", "List all commands, and the exit codes."),), "[COMMAND]")
             continue
         parser = parser_of(name)
         yield CommandText(name, summary, tuple(sorted(_flags(parser))), parser.usage_arguments)

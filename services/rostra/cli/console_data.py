@@ -1,4 +1,4 @@
-"""Reads the web console's API (``/v1/console``) for ``rostra explain`` and ``rostra changes``, and parses and formats its times."""
+"""Reads the web console's API (``/v1/console``) for ``rostra explain``, ``changes`` and ``sessions``, and parses and formats its times."""
 
 import json
 import time

@@ -131,11 +131,14 @@ class Api:
         self, path: str, doing: str, kind: type[list[Any]] | type[dict[str, Any]], query: Query | None = None, *, hints: bool = True
     ) -> Any:
         """Sends a GET, and returns the decoded JSON, which must be of type ``kind``. ``null`` becomes an empty list or dictionary."""
-        body = self.request("GET", path, doing, query, hints=hints).body
+        return self.decoded(self.request("GET", path, doing, query, hints=hints), doing, kind)
+
+    def decoded(self, reply: ApiResponse, doing: str, kind: type[list[Any]] | type[dict[str, Any]]) -> Any:
+        """Returns the JSON of a response, as ``get`` does."""
         try:
-            response = json.loads(body)
+            response = json.loads(reply.body)
         except ValueError:
-            response = body
+            response = reply.body
         if response is None:
             return kind()
         if not isinstance(response, kind):

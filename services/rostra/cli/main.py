@@ -71,6 +71,7 @@ CLIENTS = {
     "catalog nodes": "List the nodes of a datacenter",
     "catalog services": "List the services of a datacenter",
     "changes": "Show recent changes to nodes, services, checks and keys",
+    "checks": "List the failing health checks of a datacenter",
     "event": "Send an event to the agents of a datacenter",
     "explain": "Show why instances of a service are not in DNS",
     "force-leave": "Mark a failed member as left",
@@ -102,7 +103,7 @@ CLIENTS = {
     "lock": "Run a program while holding a lock",
     "login": "Exchange credentials from another system for a token",
     "logout": "Delete the token that rostra login created",
-    "maint": "Enable or disable maintenance mode for a node or service",
+    "maint": "Enable, disable or list maintenance mode of nodes and services",
     "members": "List the members of the cluster",
     "monitor": "Stream an agent's log",
     "move diff": "Compare two clusters or snapshots, of Consul or rostra",
@@ -135,6 +136,7 @@ CLIENTS = {
     "secrets export": "Write the files of rostra init again, with the current secrets",
     "services deregister": "Deregister services from an agent",
     "services register": "Register services with an agent",
+    "sessions": "List the sessions, with their nodes and the locks that they hold",
     "snapshot restore": "Restore the catalog from a snapshot",
     "snapshot save": "Save a snapshot of the catalog to a file",
     "status": "Show whether a node is healthy, and if not, what to do",
@@ -142,7 +144,7 @@ CLIENTS = {
 }
 TOOLS = {
     "completion": "Print a shell completion script",
-    "help": "Show this page, or the help of a command",
+    "help": "Show the everyday commands, all commands, or the help of one",
     "init": "Generate the secrets for a new cluster",
     "keygen": "Generate a gossip encryption key",
     "move back": "Return a data directory to Consul, with the current services",
@@ -170,8 +172,41 @@ MISSING = {
     "troubleshoot": "the service mesh",
 }
 """Consul's commands that this version lacks, each with the name that the HTTP API uses for the feature."""
-ACCESS_CONTROL = "Manage access control: tokens, policies, roles and logins; rostra acl -h lists the commands"
-"""The line that stands for the many ``acl`` commands in the overview."""
+EVERYDAY = {
+    "Run a cluster": {
+        "agent": "Run a node in one process; to try rostra, add -dev",
+        "gossip, consensus, catalog, dns, gateway": "Run one service of a node",
+        "init, invite": "Create a secure cluster's secrets, and admit nodes",
+        "validate, reload": "Check configuration files, and apply them",
+    },
+    "Connect applications": {
+        "grant": "Create a token for an application or a user",
+        "services": "Register and deregister services",
+        "kv": "Read, write, export and import keys",
+        "lock": "Run a program while holding a lock",
+    },
+    "See what is going on": {
+        "status": "Show whether a node is healthy, and what to do",
+        "members": "List the members of the cluster",
+        "catalog services": "List the registered services",
+        "checks": "List the failing health checks",
+        "explain": "Show why instances of a service are not in DNS",
+        "sessions": "List the sessions and the locks that they hold",
+        "changes": "Show what changed recently, and who changed it",
+        "monitor": "Stream an agent's log",
+    },
+    "Maintain the cluster": {
+        "maint": "Enable, disable or list maintenance mode",
+        "leave, node remove": "Take a node out of the cluster",
+        "snapshot": "Save, inspect and restore backups",
+        "rotate": "Replace tokens, keys and the CA",
+        "acl": "Manage tokens, policies, roles and logins",
+    },
+}
+"""The lines of ``rostra -h`` by task. Each names commands or groups. The page must fit 40 lines of 80 columns."""
+EVERYDAY_COLUMN = 22
+ALL_FLAGS = ("-all", "--all")
+"""The flag with which ``rostra help`` lists every command."""
 COMMANDS = {**CLIENTS, **TOOLS}
 """The commands that exit when their work is done, unlike the servers."""
 NOT_ON_WINDOWS = frozenset(
@@ -190,8 +225,11 @@ NOT_ON_WINDOWS = frozenset(
     }
 )
 """The commands that signal other processes or load parts of the agent, neither of which works on Windows."""
-STALE_READS = frozenset({"catalog nodes", "catalog services", "kv export", "kv get", "operator raft list-peers", "snapshot save"})
+STALE_READS = frozenset(
+    {"catalog nodes", "catalog services", "checks", "sessions", "kv export", "kv get", "operator raft list-peers", "snapshot save"}
+)
 """The commands for which ``-stale`` is suggested when there is no leader. Many others accept the flag, but write."""
+USAGE = "Usage: rostra [--version] [-h] <command> [options]"
 WIDTH = 120
 """The width of help that is redirected to a file."""
 WORDS_MAX = max(command.count(" ") for command in COMMANDS) + 1
@@ -268,6 +306,9 @@ def dispatch(arguments: Sequence[str]) -> int:
         return exits.OK
     if first in ("-v", "-version", "--version"):
         return _run_command("version", rest)
+    if first == "help" and len(rest) == 1 and rest[0] in ALL_FLAGS:
+        print_line(all_commands())
+        return exits.OK
     if first == "help":
         return dispatch([*rest, "-h"])
     words = _leading_words(arguments)
@@ -348,21 +389,37 @@ def _report_unknown_command(words: Sequence[str], group: Sequence[str], *, wants
     suggestion = suggest(words, (*COMMANDS, *SERVERS))
     hint = f' (did you mean "{suggestion}"?)' if suggestion else ""
     written = written if group else words[0]
-    help_of = f"rostra {words[0]} -h" if group else "rostra -h"
+    help_of = f"rostra {words[0]} -h" if group else "rostra help -all"
     print_error(f'rostra: there is no command "{written}"{hint}; {help_of} lists them')
     return exits.FAILED if group else exits.NO_COMMAND
 
 
 def overview() -> str:
-    """Returns the text of ``rostra -h``."""
-    clients = {"acl": ACCESS_CONTROL, **{command: text for command, text in CLIENTS.items() if not command.startswith("acl ")}}
+    """Returns the text of ``rostra -h``: the everyday commands."""
+    tasks = ["\n".join([f"{task}:", *(_everyday_line(*line) for line in lines.items())]) for task, lines in EVERYDAY.items()]
+    more = {
+        "rostra help COMMAND": "Show a command's flags, or the commands of a group",
+        "rostra help -all": "List all commands, and the exit codes",
+    }
+    address = "Set the agent's address with -http-addr or CONSUL_HTTP_ADDR."
+    return "\n\n".join([USAGE, *tasks, "\n".join(["More:", *(_everyday_line(*line) for line in more.items())]), address])
+
+
+def _everyday_line(commands: str, text: str) -> str:
+    """Formats one line of the overview. If the commands are wider than their column, the text is on a second line."""
+    indent = " " * (EVERYDAY_COLUMN + 2)
+    return _wrap(f"  {commands:<{EVERYDAY_COLUMN}}{text}", indent) if len(commands) < EVERYDAY_COLUMN else f"  {commands}\n{indent}{text}"
+
+
+def all_commands() -> str:
+    """Returns the text of ``rostra help -all``."""
     codes = {f"{code:<4}": meaning for code, meaning in exits.EXIT_CODES.items()}
     return "\n\n".join(
         [
-            "Usage: rostra [--version] [-h] <command> [options]",
+            USAGE,
             _wrap("Service discovery and cluster membership. To try it: rostra agent -dev, and in another terminal: rostra members"),
             f"Servers, which run until they are stopped:\n\n{_format_commands(SERVERS, SERVERS)}",
-            f"Clients, which connect to a running agent (rostra's or Consul's):\n\n{_format_commands(clients, clients)}",
+            f"Clients, which connect to a running agent (rostra's or Consul's):\n\n{_format_commands(CLIENTS, CLIENTS)}",
             f"Tools, which need no agent:\n\n{_format_commands(TOOLS, TOOLS)}",
             _wrap(f"Consul commands that are not supported: {', '.join(command for command in MISSING if ' ' not in command)}."),
             _wrap("For help on a command, run rostra <command> -h. Set the agent's address with -http-addr or CONSUL_HTTP_ADDR."),

@@ -39,7 +39,7 @@ def table(rows: Sequence[Row]) -> str:
 def print_table(rows: Sequence[Row], colours: Mapping[str, str] | None = None) -> None:
     """Prints a table. On a terminal, the header is bold, and the first cell of a row that is a key of ``colours`` gets that colour."""
     if sys.stdout.isatty():
-        rows = [[_printable(cell) for cell in row] for row in rows]
+        rows = [[printable(cell) for cell in row] for row in rows]
     text = table(rows)
     sys.stdout.write(_coloured(text, rows, colours or {}) if _is_colourful() else text)
 
@@ -49,7 +49,7 @@ def _is_colourful() -> bool:
     return sys.stdout.isatty() and os.environ.get("TERM", "dumb") != "dumb" and not os.environ.get("NO_COLOR")
 
 
-def _printable(cell: str) -> str:
+def printable(cell: str) -> str:
     """Returns the text with all control characters escaped."""
     return "".join(character if character.isprintable() else repr(character)[1:-1] for character in cell)
 
@@ -76,12 +76,12 @@ def _paint(text: str, colour: str) -> str:
 def _escape_controls(text: str) -> str:
     if text.replace("\n", "").replace("\t", "").isprintable():
         return text
-    return "".join(character if character in "\n\t" else _printable(character) for character in text)
+    return "".join(character if character in "\n\t" else printable(character) for character in text)
 
 
 def visible(name: str) -> str:
     """Returns a name that is safe to print: on a terminal, its control characters are escaped."""
-    return _printable(name) if sys.stdout.isatty() else name
+    return printable(name) if sys.stdout.isatty() else name
 
 
 def print_text(text: str) -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from rostra.cli import exits
-from rostra.cli.main import COMMANDS, MISSING, SERVERS
+from rostra.cli.main import COMMANDS, EVERYDAY, MISSING, SERVERS
 from rostra.cli.suggestions import ALIASES, SYNONYMS, suggest
 
 from .conftest import FakeAgent, Rostra
@@ -49,12 +49,23 @@ def started(monkeypatch: pytest.MonkeyPatch) -> list[tuple[Sequence[str], str | 
     return calls
 
 
-def test_without_a_command_an_overview_with_commands_and_exit_codes_goes_to_standard_error(rostra: Rostra) -> None:
+def test_without_a_command_an_overview_that_fits_a_screen_goes_to_standard_error(rostra: Rostra) -> None:
     outcome = rostra()
-    assert (outcome.code, outcome.out) == (exits.NO_COMMAND, "")
-    shown = {"acl" if command.startswith("acl ") else command for command in (*COMMANDS, *SERVERS)}
-    assert all(f"  {command} " in outcome.err for command in shown)
-    assert all(f"  {code:<4} {meaning}\n" in outcome.err for code, meaning in exits.EXIT_CODES.items())
+    assert (outcome.code, outcome.out, "rostra help -all" in outcome.err) == (exits.NO_COMMAND, "", True)
+    assert len(outcome.err.splitlines()) <= 40
+    assert max(map(len, outcome.err.splitlines())) <= 80
+
+
+def test_the_overview_names_only_commands_and_groups_that_exist() -> None:
+    named = [name for lines in EVERYDAY.values() for line in lines for name in line.split(", ")]
+    assert [name for name in named if not any(f"{command} ".startswith(f"{name} ") for command in (*COMMANDS, *SERVERS))] == []
+
+
+def test_help_all_lists_every_command_and_the_exit_codes(rostra: Rostra) -> None:
+    outcome = rostra("help", "-all")
+    assert (outcome.code, outcome) == (exits.OK, rostra("help", "--all"))
+    assert all(f"  {command} " in outcome.out for command in (*COMMANDS, *SERVERS))
+    assert all(f"  {code:<4} {meaning}\n" in outcome.out for code, meaning in exits.EXIT_CODES.items())
 
 
 RETURNING_2 = {
@@ -78,7 +89,7 @@ def test_help_explains_exit_code_2_for_every_command_that_can_return_it(rostra):
     package = Path(exits.__file__).parent
     assert {path.relative_to(package).as_posix() for path in package.rglob("*.py") if uses.search(path.read_text())} == set(RETURNING_2)
 
-    table = rostra("-h").out.partition("Exit code 2, by command:\n\n")[2]
+    table = rostra("help", "-all").out.partition("Exit code 2, by command:\n\n")[2]
     explained = re.findall(r"(?m)^  (\S.*?)  +\S", table)
     assert explained == sorted(set(RETURNING_2.values()))
     assert {command.partition(" -")[0] for command in explained} <= set(COMMANDS)
@@ -110,8 +121,8 @@ def test_help_alone_is_the_overview_and_help_of_nothing_known_is_an_error(rostra
 @pytest.mark.parametrize(
     ("words", "code", "message"),
     [
-        (["membrs"], exits.NO_COMMAND, 'rostra: there is no command "membrs" (did you mean "members"?); rostra -h lists them\n'),
-        (["-zzz"], exits.NO_COMMAND, 'rostra: there is no command "-zzz"; rostra -h lists them\n'),
+        (["membrs"], exits.NO_COMMAND, 'rostra: there is no command "membrs" (did you mean "members"?); rostra help -all lists them\n'),
+        (["-zzz"], exits.NO_COMMAND, 'rostra: there is no command "-zzz"; rostra help -all lists them\n'),
         (["catalog", "nods"], exits.FAILED, '"catalog nods" (did you mean "catalog nodes"?); rostra catalog -h lists them\n'),
         (["operator", "raft"], exits.FAILED, "Usage: rostra operator raft <subcommand> [options]\n\n  operator raft list-peers    "),
         (["services"], exits.FAILED, "  services register      "),
@@ -269,7 +280,7 @@ def test_what_a_terminal_cannot_show_is_written_as_an_escape(agent: FakeAgent) -
     ("typed", "meant"),
     [
         *[("kv list", "kv get -keys"), ("kv ls", "kv get -keys"), ("kv set", "kv put"), ("kv gte", "kv get"), ("kv rm", "kv delete")],
-        *[("services list", "catalog services"), ("session list", "lock"), ("health", "status"), ("acl token get", "acl token read")],
+        *[("services list", "catalog services"), ("session list", "sessions"), ("health", "status"), ("acl token get", "acl token read")],
         *[("acl tokens list", "acl token"), ("snapshot list", ""), ("operator raft peers", "operator raft list-peers"), ("zz", "")],
     ],
 )

@@ -12,10 +12,10 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, NoReturn
 
-from rostra.cli.commands.maint import NODE_CHECK, SERVICE_CHECK
 from rostra.cli.console_data import Row, caveats, fetch_pages, first_line, format_time, hint_if_no_token, parse_since_ms
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api
+from rostra.cli.listings import NODE_CHECK, SERVICE_CHECK
 from rostra.cli.output import print_error, print_json, print_line, print_text
 from rostra.errors import BadRequest, RostraError
 

@@ -13,12 +13,13 @@ from typing import Any, Final, NamedTuple
 lazy import difflib
 
 from rostra.cli import exits
-from rostra.cli.commands.maint import NODE_CHECK, SERVICE_CHECK
 from rostra.cli.console_data import Row, caveats, fetch_pages, first_line, format_duration, format_time, hint_if_no_token
 from rostra.cli.explain.dns_names import FAILING, TAG, Lookup, as_resolved, explain_other, look_up, with_tag
 from rostra.cli.explain.refused_entries import refusals_text, refused_entries
+from rostra.cli.explain.unusable_addresses import address_warnings
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api
+from rostra.cli.listings import is_maintenance, safe_cells
 from rostra.cli.output import print_error, print_json, print_table, print_text
 from rostra.errors import BadRequest, NotFound, Unavailable
 
@@ -61,7 +62,8 @@ def run(arguments: Sequence[str]) -> int:
             rostra explain web
             rostra explain web.service.consul
 
-        The argument is a service name, or any DNS name in the agent's domains. It is tested with a DNS query.
+        The argument is a service name, or any DNS name in the agent's domains. It is tested with a DNS query. A warning on standard
+        error shows if the response has only an alias (CNAME), or the loopback address of another node.
 
         The exit code is 0 if DNS returns at least one instance, and 2 if it returns none or fails. Only instances that the token may read
         are counted; a warning on standard error shows if some may be hidden. To see why a token is denied access, use rostra acl explain.
@@ -89,6 +91,8 @@ class _Service(NamedTuple):
     """One row for each instance."""
     refused: Sequence[Mapping[str, str]]
     """The registrations of this service that the agent could not write to the catalog."""
+    lookup: Lookup | None = None
+    """The test query for the service's DNS name, if there was one."""
 
     @property
     def exists(self) -> bool:
@@ -101,7 +105,8 @@ def _explain(api: Api, name: str, options: Namespace) -> int:
     service = _fetch_service(api, name, options.datacenter)
     can_look_up = service.first_page.get("dns_lookups", False)
     if service.exists and can_look_up and any(map(_is_in_dns, service.rows)):
-        service = service._replace(rows=as_resolved(service.rows, look_up(api, service.first_page["dns_name"])))
+        tested = look_up(api, service.first_page["dns_name"])
+        service = service._replace(rows=as_resolved(service.rows, tested), lookup=tested)
     if service.exists or "." not in name or not can_look_up or (found := look_up(api, name)) is None:
         return _show(api, service, options)
     if options.datacenter and found["subject"] and found["datacenter"].lower() != options.datacenter.lower():
@@ -112,6 +117,7 @@ def _explain(api: Api, name: str, options: Namespace) -> int:
         print_error(f"The agent's DNS serves only names that end in {' or '.join(f'.{each}' for each in found['domains'])}.")
     if found["kind"] in ("outside", "invalid"):
         return _show(api, service, options)
+    _warn_of_addresses((), found)
     return explain_other(name, found, as_json=options.format == "json")
 
 
@@ -131,11 +137,11 @@ def _service_for_dns_name(api: Api, name: str, found: Lookup) -> _Service:
     if found["port"]:
         print_error(f'DNS responses include only the instances that have a port named "{found["port"]}".')
     first_page = {**service.first_page, "dns_name": name.removesuffix(".").lower()}
-    return service._replace(first_page=first_page, rows=as_resolved(with_tag(service.rows, found["tag"]), found))
+    return service._replace(first_page=first_page, rows=as_resolved(with_tag(service.rows, found["tag"]), found), lookup=found)
 
 
 def _show(api: Api, found: _Service, options: Namespace, datacenter: str = "") -> int:
-    service, first_page, rows, refused = found
+    service, first_page, rows, refused, lookup = found
     for text in (warnings := caveats(first_page)):
         print_error(text)
     hint_if_no_token(api, first_page)
@@ -145,12 +151,14 @@ def _show(api: Api, found: _Service, options: Namespace, datacenter: str = "") -
         print_error("Cannot determine whether the dns service is running on the agent's node. The output shows what it would return.")
     rows.sort(key=lambda row: (_is_in_dns(row), not _reason(row)))
     in_dns_count = sum(map(_is_in_dns, rows))
+    unusable = _warn_of_addresses([row for row in rows if _is_in_dns(row)], lookup)
     shown = rows if options.all else [row for row in rows if _reason(row) not in ("", LIMIT) or _runner_notes(row)]
     if options.format == "json":
         named = {"service": service, "dns_name": first_page["dns_name"], "dns_ttl_s": first_page["dns_ttl_s"]}
         limiting = {name: first_page[name] for name in ("hidden", "known_leader", "dns_service") if name in first_page}
         listed = {"rows": shown, "refused": refused} if refused else {"rows": shown}
-        print_json({**named, **limiting, "total": len(rows), "dns_answered": in_dns_count, **listed})
+        warned = {"warnings": unusable} if unusable else {}
+        print_json({**named, **limiting, "total": len(rows), "dns_answered": in_dns_count, **listed, **warned})
     else:
         print_text(
             _summary(service, first_page, rows, in_dns_count)
@@ -159,10 +167,17 @@ def _show(api: Api, found: _Service, options: Namespace, datacenter: str = "") -
         )
         if shown:
             print_text("\n")
-            print_table([HEADER, *(_cells(row, first_page["now_ms"]) for row in shown)], COLOURS)
+            print_table([HEADER, *(safe_cells(_cells(row, first_page["now_ms"])) for row in shown)], COLOURS)
         if refused:
             print_text(f"\n{refusals_text(refused)}")
     return exits.OK if in_dns_count else exits.NO_MATCH
+
+
+def _warn_of_addresses(in_dns: Sequence[Row], lookup: Lookup | None) -> list[str]:
+    """Prints and returns the warnings about addresses that clients may be unable to use."""
+    for text in (warnings := address_warnings(in_dns, lookup)):
+        print_error(f"Warning: {text}")
+    return warnings
 
 
 def _fetch_explained_pages(api: Api, query: Mapping[str, str]) -> Sequence[Mapping[str, Any]]:
@@ -239,7 +254,7 @@ def _cells(row: Row, now_ms: int) -> list[str]:
 
 def _describe_check(check: Mapping[str, Any], state: str) -> str:
     """Describes a failing check, with the first line of its output."""
-    if check["id"] == NODE_CHECK or check["id"].startswith(SERVICE_CHECK):
+    if is_maintenance(check["id"]):
         text, output = f"{'its node is ' if check['of_node'] else ''}in maintenance", check["notes"]
     else:
         text, output = f'check "{check["name"] or check["id"]}"{" of its node" if check["of_node"] else ""} is {state}', check["output"]

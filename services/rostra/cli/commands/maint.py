@@ -5,14 +5,15 @@ that they still exist."""
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from rostra.cli.console_data import Row, first_line
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api, Refused, path_of
+from rostra.cli.listings import NODE_CHECK, SERVICE_CHECK, add_format_flag, fetch_failing_checks, is_maintenance, location_of, show
 from rostra.cli.output import print_line, print_table, with_progress
 from rostra.errors import BadRequest, NotFound, Unavailable
 lazy from rostra.common.model.virtual_nodes import UNCONFIRMED
 
-NODE_CHECK = "_node_maintenance"
-SERVICE_CHECK = "_service_maintenance:"
+HEADER = ("Node", "Service", "Instance", "Reason")
 
 
 def run(arguments: Sequence[str]) -> None:
@@ -21,9 +22,12 @@ def run(arguments: Sequence[str]) -> None:
         """
         Maintenance adds a critical check to the node, or to one of its services, so that
         health queries and DNS exclude it until maintenance is disabled. It survives a
-        restart of the agent. Without -enable or -disable, shows what is in maintenance.
+        restart of the agent. Without -enable or -disable, shows what is in maintenance on
+        one node or, with -all, in the whole datacenter.
 
             rostra maint -enable -node web-7 -reason 'new disk'
+
+        An application on a node in maintenance keeps its locks: rostra sessions lists them.
         """,
     )
     add_http_flags(parser)
@@ -33,10 +37,15 @@ def run(arguments: Sequence[str]) -> None:
     parser.value("service", "The ID of one service. Defaults to the whole node.", metavar="id")
     parser.value("node", "Any node in the cluster; requires a leader. Defaults to the agent's node.", default=None, metavar="name")
     parser.switch("restored", "List the agentless instances that a restore has put into maintenance. With -disable, confirm all of them.")
-    parser.value("datacenter", "The datacenter of -node or -restored. Defaults to the agent's datacenter.", metavar="name")
+    parser.switch("all", "List all nodes and instances that are in maintenance. Fails if none is visible, but some may be hidden.")
+    parser.switch("stale", "With -all: allow any server to respond, even without a leader.")
+    add_format_flag(parser)
+    parser.value("datacenter", "The datacenter of -all, -node or -restored. Defaults to the agent's datacenter.", metavar="name")
     options = parser.parse(arguments)
     _check(options)
-    if options.restored:
+    if options.all:
+        _list_all(Api(options), as_json=options.format == "json")
+    elif options.restored:
         _handle_restored(Api(options, prints_lists=True), confirm_all=options.disable)
     elif options.enable or options.disable:
         _change(options)
@@ -47,6 +56,10 @@ def run(arguments: Sequence[str]) -> None:
 def _check(options: Namespace) -> None:
     if options.enable and options.disable:
         raise BadRequest("Only one of -enable or -disable may be provided")
+    if options.all and (options.enable or options.disable or options.restored or options.service or options.node is not None):
+        raise BadRequest("-all only lists: it cannot be combined with -enable, -disable, -restored, -service or -node", field="all")
+    if not options.all and (options.stale or options.format == "json"):
+        raise BadRequest("-stale and -format=json require -all", field="stale" if options.stale else "format")
     if options.restored and (options.enable or options.service or options.node is not None):
         raise BadRequest("-restored cannot be combined with -enable, -service or -node", field="restored")
     if options.reason and not options.enable:
@@ -55,8 +68,8 @@ def _check(options: Namespace) -> None:
         raise BadRequest("Service requires either -enable or -disable")
     if options.node == "":
         raise BadRequest("-node is empty: specify a node, or omit the flag", field="node")
-    if options.datacenter and options.node is None and not options.restored:
-        raise BadRequest("-datacenter requires -node", field="datacenter")
+    if options.datacenter and options.node is None and not (options.restored or options.all):
+        raise BadRequest("-datacenter requires -node, -all or -restored", field="datacenter")
 
 
 def _change(options: Namespace) -> None:
@@ -83,6 +96,16 @@ def _change_on_node(options: Namespace, query: Mapping[str, str], doing: str) ->
         if refused.code == 404 and not refused.reason:  # the path is unknown
             raise Unavailable(f"Error {doing}: the agent does not support -node; it may be Consul") from None
         raise
+
+
+def _list_all(api: Api, *, as_json: bool) -> None:
+    found = fetch_failing_checks(api, "listing maintenance")
+    rows = [{**location_of(check), "reason": check["Notes"]} for check in found.rows if is_maintenance(check["CheckID"])]
+    show(api, found._replace(rows=rows), "nodes or instances in maintenance", HEADER, _lines, as_json=as_json)
+
+
+def _lines(row: Row) -> list[list[str]]:
+    return [[row["node"], row["service"] or "(all)", row["instance"] or "(all)", first_line(row["reason"]) or "-"]]
 
 
 def _handle_restored(api: Api, *, confirm_all: bool) -> None:

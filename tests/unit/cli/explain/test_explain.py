@@ -231,3 +231,29 @@ def test_an_agent_that_cannot_list_its_refused_entries_says_so(rostra: Rostra, a
     agent.responses["GET /v1/agent/refused"] = (500, "the role local is down")
     outcome = rostra("explain", "web")
     assert (outcome.code, outcome.err.startswith("It is unknown whether the agent has instances")) == (exits.OK, True)
+
+
+def with_lookup(agent: FakeAgent, *rows: dict[str, Any], is_alias: bool = False, is_remote: bool = False) -> None:
+    show(agent, *rows)
+    agent.responses[PATH]["dns_lookups"] = True
+    result = {"code": "NOERROR", "answered": True, "reason": "", "is_alias": is_alias}
+    agent.responses["GET /v1/console/dns"] = {"kind": "service", "node": "On-Here", "is_remote": is_remote, "result": result}
+
+
+def test_an_answer_with_only_an_alias_is_a_warning_and_no_failure(rostra: Rostra, agent: FakeAgent) -> None:
+    with_lookup(agent, *(row(name, IN_DNS, address=f"app-{name}") for name in "abcd"), is_alias=True)
+    outcome = rostra("explain", "-format=json", "web")
+    (warning,) = json.loads(outcome.out)["warnings"]
+    assert (outcome.code, outcome.err) == (exits.OK, f"Warning: {warning}\n")
+    assert "(CNAME) to app-a, app-b, app-c and 1 more," in warning
+
+
+@pytest.mark.parametrize("address", ["127.0.0.1", "127.0.1.1", "::1", "::ffff:127.0.0.1", "LocalHost"])
+def test_a_loopback_address_is_a_warning_only_in_dns_and_on_another_node(rostra: Rostra, agent: FakeAgent, address: str) -> None:
+    rows = [row("here", IN_DNS, address=address), row("out", reason("name"), address=address), row("good", IN_DNS)]
+    with_lookup(agent, *rows)
+    assert rostra("explain", "web").err == ""
+    with_lookup(agent, *rows, row("far", IN_DNS, address=address))
+    assert f"loopback address for far on on-far ({address})." in rostra("explain", "web").err
+    with_lookup(agent, *rows, is_remote=True)
+    assert "for here on on-here" in rostra("explain", "-datacenter=dc2", "web").err
