@@ -16,7 +16,7 @@ from rostra.cli import exits
 from rostra.cli.console_data import Row, caveats, fetch_pages, first_line, format_duration, format_time, hint_if_no_token
 from rostra.cli.explain.dns_names import FAILING, TAG, Lookup, as_resolved, explain_other, look_up, with_tag
 from rostra.cli.explain.refused_entries import refusals_text, refused_entries
-from rostra.cli.explain.unusable_addresses import address_warnings
+from rostra.cli.explain.unusable_addresses import address_warnings, has_agent
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api
 from rostra.cli.listings import is_maintenance, safe_cells
@@ -29,8 +29,6 @@ MAX_ATTEMPTS: Final = 10
 PAUSE_S: Final = 0.5
 MAX_SUGGESTIONS: Final = 3
 """The maximum number of similar names that are suggested for an unknown service."""
-MEMBER_CHECK: Final = "serfHealth"
-"""The check that every node with an agent has."""
 LIMIT: Final = "limit"
 """The reason for an answer that is too small for all instances. It applies to all of them, so it is shown once in the summary."""
 UNKNOWN: Final = "unknown"
@@ -117,7 +115,7 @@ def _explain(api: Api, name: str, options: Namespace) -> int:
         print_error(f"The agent's DNS serves only names that end in {' or '.join(f'.{each}' for each in found['domains'])}.")
     if found["kind"] in ("outside", "invalid"):
         return _show(api, service, options)
-    _warn_of_addresses((), found)
+    _warn_of_addresses(api, (), found)
     return explain_other(name, found, as_json=options.format == "json")
 
 
@@ -151,7 +149,7 @@ def _show(api: Api, found: _Service, options: Namespace, datacenter: str = "") -
         print_error("Cannot determine whether the dns service is running on the agent's node. The output shows what it would return.")
     rows.sort(key=lambda row: (_is_in_dns(row), not _reason(row)))
     in_dns_count = sum(map(_is_in_dns, rows))
-    unusable = _warn_of_addresses([row for row in rows if _is_in_dns(row)], lookup)
+    unusable = _warn_of_addresses(api, [row for row in rows if _is_in_dns(row)], lookup)
     shown = rows if options.all else [row for row in rows if _reason(row) not in ("", LIMIT) or _runner_notes(row)]
     if options.format == "json":
         named = {"service": service, "dns_name": first_page["dns_name"], "dns_ttl_s": first_page["dns_ttl_s"]}
@@ -173,9 +171,9 @@ def _show(api: Api, found: _Service, options: Namespace, datacenter: str = "") -
     return exits.OK if in_dns_count else exits.NO_MATCH
 
 
-def _warn_of_addresses(in_dns: Sequence[Row], lookup: Lookup | None) -> list[str]:
+def _warn_of_addresses(api: Api, in_dns: Sequence[Row], lookup: Lookup | None) -> list[str]:
     """Prints and returns the warnings about addresses that clients may be unable to use."""
-    for text in (warnings := address_warnings(in_dns, lookup)):
+    for text in (warnings := address_warnings(api, in_dns, lookup)):
         print_error(f"Warning: {text}")
     return warnings
 
@@ -248,7 +246,7 @@ def _cells(row: Row, now_ms: int) -> list[str]:
         text = REASONS[reason].format(detail=detail) if reason in REASONS else reason or row["state"]
     text = "; ".join([text, *_runner_notes(row, text)])
     host = f"[{row['address']}]" if ":" in row["address"] else row["address"]
-    node = row["node"] if any(check["id"] == MEMBER_CHECK for check in row["checks"]) else f"{row['node']} (no agent)"
+    node = row["node"] if has_agent(row) else f"{row['node']} (no agent)"
     return [row["id"], node, f"{host}:{row['port']}" if row["port"] else host, in_dns, since, text]
 
 

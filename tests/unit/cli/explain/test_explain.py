@@ -257,3 +257,10 @@ def test_a_loopback_address_is_a_warning_only_in_dns_and_on_another_node(rostra:
     assert f"loopback address for far on on-far ({address})." in rostra("explain", "web").err
     with_lookup(agent, *rows, is_remote=True)
     assert "for here on on-here" in rostra("explain", "-datacenter=dc2", "web").err
+
+
+@pytest.mark.parametrize(("leader", "warns"), [("127.0.0.1:8300", False), ("[::1]:8300", False), ("10.0.0.1:8300", True), ("", True)])
+def test_a_node_without_an_agent_may_be_on_loopback_if_the_cluster_is(rostra: Rostra, agent: FakeAgent, leader: str, warns: bool) -> None:
+    with_lookup(agent, row("camera", IN_DNS, address="127.0.0.1", checks=[]))
+    agent.responses["GET /v1/status/leader"] = leader
+    assert ("loopback" in rostra("explain", "web").err) == warns
