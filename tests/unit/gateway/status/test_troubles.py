@@ -61,7 +61,7 @@ def test_each_kind_is_in_the_guide_and_each_subject_has_a_title_in_the_console()
     assert [row[:3] for row in rows] == expected
     assert [name for name, _, _, quote in rows if quote not in KINDS[name].text] == []
     words = (ROOT / "gateway/rostra/gateway/console/static/words.js").read_text()
-    assert all(f'"status.{subject}"' in words for subject in HEALTHY_TEXTS)
+    assert all(f'"status.{subject}"' in words for subject in (*HEALTHY_TEXTS, "elsewhere", "maintenance"))
 
 
 def test_the_claimed_name_is_shown_only_to_a_token_that_may_read_that_node():

@@ -684,6 +684,8 @@ const WORDS = {
   "status.sources": ["Containers and pods", "容器与 Pod"],
   "status.host": ["Host", "主机"],
   "status.roles": ["Roles", "角色"],
+  "status.maintenance": ["Maintenance", "维护"],
+  "status.elsewhere": ["Other nodes", "其他节点"],
   "process.running": ["running", "运行中"],
   "process.waiting": ["waiting", "等待中"],
   "process.stopped": ["stopped", "已停止"],
