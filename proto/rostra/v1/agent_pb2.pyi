@@ -366,6 +366,7 @@ class ListLocalServicesRequest(_message.Message):
     AFTER_FIELD_NUMBER: _builtins.int
     SERVICE_ID_FIELD_NUMBER: _builtins.int
     SERVICE_NAME_FIELD_NUMBER: _builtins.int
+    WITH_CHECKS_FIELD_NUMBER: _builtins.int
     filter: _builtins.str
     """Filter expression in Consul's grammar, with the fields of /v1/agent/services; empty: all."""
     paged: _builtins.bool
@@ -376,6 +377,8 @@ class ListLocalServicesRequest(_message.Message):
     """Only the service of this ID; empty: all."""
     service_name: _builtins.str
     """Only services of this name; empty: all."""
+    with_checks: _builtins.bool
+    """Also return the checks of the listed services and of the node, which saves a call of ListLocalChecks."""
     def __init__(
         self,
         *,
@@ -384,10 +387,11 @@ class ListLocalServicesRequest(_message.Message):
         after: _builtins.str = ...,
         service_id: _builtins.str = ...,
         service_name: _builtins.str = ...,
+        with_checks: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "filter", b"filter", "paged", b"paged", "service_id", b"service_id", "service_name", b"service_name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "filter", b"filter", "paged", b"paged", "service_id", b"service_id", "service_name", b"service_name", "with_checks", b"with_checks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -403,6 +407,7 @@ class ListLocalServicesResponse(_message.Message):
     MORE_FIELD_NUMBER: _builtins.int
     NEXT_FIELD_NUMBER: _builtins.int
     MAY_HIDE_FIELD_NUMBER: _builtins.int
+    CHECKS_FIELD_NUMBER: _builtins.int
     more: _builtins.bool
     """With "paged": whether more pages follow."""
     next: _builtins.str
@@ -413,6 +418,12 @@ class ListLocalServicesResponse(_message.Message):
     def services(self) -> _containers.RepeatedCompositeFieldContainer[_catalog_pb2.Service]:
         """Sorted by ID."""
 
+    @_builtins.property
+    def checks(self) -> Global___ListLocalChecksResponse:
+        """With "with_checks": the first page of ListLocalChecks, with the listed services as "concerning". Unset if no service is listed, or one
+        was deregistered meanwhile.
+        """
+
     def __init__(
         self,
         *,
@@ -420,10 +431,11 @@ class ListLocalServicesResponse(_message.Message):
         more: _builtins.bool = ...,
         next: _builtins.str = ...,
         may_hide: _builtins.bool = ...,
+        checks: Global___ListLocalChecksResponse | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["checks", b"checks"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["may_hide", b"may_hide", "more", b"more", "next", b"next", "services", b"services"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["checks", b"checks", "may_hide", b"may_hide", "more", b"more", "next", b"next", "services", b"services"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -18,7 +18,7 @@ from rostra.agent.reloading import Reloader
 from rostra.agent.tokens import AgentTokens
 from rostra.agent.vitals import Measure
 from rostra.agent.wiring import Wiring
-from rostra.common.hints import Hint, HintReader, Publishers
+from rostra.common.hints import CountReader, Hint, HintReader, Publishers
 from rostra.common.listener.rates import Rates, RateSettings
 from rostra.common.listener.who_may_call import SERVICES_BY_ROLE
 from rostra.common.listener.write_queue import WriteQueue
@@ -79,13 +79,18 @@ class ProcessContext(Struct, frozen=True, kw_only=True):
 
     def own_hint(self, role: str) -> Hint:
         """Creates the change counter of a service in this process. Other processes can read it, unless the gateway runs in this one."""
-        return Hint(role, None if self.wiring.is_here("gateway") else self.path, self.publishers)
+        return Hint(role, None if self.wiring.is_here("gateway") else self.path, self.publishers, self.identity.id)
 
     def hint_of(self, role: str) -> HintReader | None:
-        """Creates a reader for the change counter of a service that may run in another process on this host. Otherwise returns None."""
-        if self.path is None or self.wiring.is_here(role) or (role == "consensus" and not self.identity.server):
-            return None
-        return HintReader(role, self.path, self.publishers)
+        """Creates a reader for the read index of a service that may run in another process on this host. Otherwise returns None."""
+        return HintReader(role, self.path, self.publishers) if self.path and self._may_share_hint(role) else None
+
+    def count_of(self, role: str) -> CountReader | None:
+        """Like ``hint_of``, for the service's count of changes."""
+        return CountReader(role, self.path, self.publishers, self.identity.id) if self.path and self._may_share_hint(role) else None
+
+    def _may_share_hint(self, role: str) -> bool:
+        return not self.wiring.is_here(role) and (role != "consensus" or self.identity.server)
 
     def gossip(self) -> GossipClient:
         return GossipClient(self.wiring.channel("gossip"))

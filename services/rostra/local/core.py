@@ -59,6 +59,7 @@ class LocalState:
         output_max_size: int = CHECK_OUTPUT_MAX_SIZE,
         discard_output: bool = False,
         on_service_change: Callable[[], None] = lambda: None,
+        on_check_change: Callable[[Check], None] = lambda check: None,
     ) -> None:
         self.node = node
         self.discard_output = discard_output
@@ -67,6 +68,8 @@ class LocalState:
         self._services: dict[str, ServiceState] = {}
         self._on_service_change = on_service_change
         """Called just before a service is added, changed or removed."""
+        self._on_check_change = on_check_change
+        """Called with a check that is added, changed or removed, unless it only takes the name or the tags of its changed service."""
         self._checks: dict[str, CheckState] = {}
         self._check_ids_by_service: dict[str, tuple[str, ...]] = {}
         self._aliases: dict[str, None] = {}
@@ -656,6 +659,7 @@ class LocalState:
             current = replace(current, service_name=service.service.name, service_tags=service.service.tags)
         if before is not None:
             current = replace(current, status=before.check.status, output=before.check.output)
+        self._on_check_change(current)
         ttl_s = check.definition.ttl_s
         if before is None:
             self._checks[check.check_id] = CheckState(current, check)
@@ -675,6 +679,7 @@ class LocalState:
 
     def _drop_check(self, check_id: str) -> None:
         record = self._checks.pop(check_id)
+        self._on_check_change(record.check)
         siblings = tuple(each for each in self._check_ids_by_service.pop(record.check.service_id) if each != check_id)
         if siblings:
             self._check_ids_by_service[record.check.service_id] = siblings
@@ -737,6 +742,7 @@ class LocalState:
             self._changes.add(node_check_key(check_id))  # even if it is the same as before: the catalog may have an older one
         if after.check is record.check:
             return False
+        self._on_check_change(after.check)
         self._changes.add(node_check_key(check_id))
         return True
 

@@ -53,10 +53,14 @@ class EventBatch(NamedTuple):
 
 class EventLog:
     """The events of this node, for any number of readers. ``on_notice`` is called if the leader announces, by an internal gossip event,
-    that someone has requested maintenance mode for this node through another agent."""
+    that someone has requested maintenance mode for this node through another agent. ``on_event`` is called for each new event, before a
+    reader can see it."""
 
-    def __init__(self, state: LocalState, gossip: Gossip, on_notice: Callable[[], None] = lambda: None) -> None:
+    def __init__(
+        self, state: LocalState, gossip: Gossip, on_notice: Callable[[], None] = lambda: None, on_event: Callable[[], None] = lambda: None
+    ) -> None:
         self._on_notice = on_notice
+        self._on_event = on_event
         self._state = state
         self._gossip = gossip
         self._buffer = EventBuffer()
@@ -88,6 +92,7 @@ class EventLog:
         if not is_for_us:
             _EVENTS.labels("filtered").inc()
         elif self._buffer.add(event):
+            self._on_event()
             _EVENTS.labels("kept").inc()
             log.debug("user event received", extra={"event": event.name, "id": event.id})
             await self._wake(event.name)

@@ -12,6 +12,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.common.files.write_behind import WriteBehindQueue
+from rostra.common.hints import CHECKS, EVENTS
 from rostra.common.model.catalog import Node, Service
 from rostra.common.model.lag import Lag
 from rostra.common.net.client_tls import OwnTls
@@ -84,16 +85,16 @@ class LocalRole:
         callers: Callers | None = None,
         population: Callable[[], int] = lambda: 0,
         has_left: Callable[[], bool] = lambda: False,
-        on_service_change: Callable[[], None] = lambda: None,
+        count_change: Callable[..., None] = lambda *subjects: None,
         before_sync: Callable[[], Awaitable[None]] | None = None,
         before_repair: Callable[[], Awaitable[None]] | None = None,
         before_write: Callable[[], None] = lambda: None,
     ) -> None:
         """``own`` are the built-in services. ``tokens`` are the agent's own tokens, and the ``Callers`` object resolves the token of a
         request; both are None if access control is off. ``population`` returns the number of agents, or 0 if it is unknown. ``has_left``
-        returns whether the node has left the cluster. ``on_service_change`` is called just before a service changes. ``before_sync`` is
-        awaited before the first sync with the catalog, and ``before_repair`` whenever a full comparison finds differences.
-        ``before_write`` is as for ``LocalStore``."""
+        returns whether the node has left the cluster. ``count_change`` is that of the role's ``Hint``. ``before_sync`` is awaited before
+        the first sync with the catalog, and ``before_repair`` whenever a full comparison finds differences. ``before_write`` is as for
+        ``LocalStore``."""
         self._has_left = has_left
         self._settings = settings
         state = LocalState(
@@ -101,7 +102,8 @@ class LocalRole:
             own=own,
             output_max_size=settings.check_output_max_size,
             discard_output=settings.discard_check_output,
-            on_service_change=on_service_change,
+            on_service_change=count_change,
+            on_check_change=lambda check: count_change(CHECKS, check.service_id, check.service_name),
         )
         self.state = state
         self._writes = WriteBehindQueue()
@@ -130,7 +132,7 @@ class LocalRole:
         """Reports in ``rostra status`` if a token in use no longer exists."""
         self._orders = MaintenanceOrders(self._driver, servers, tokens)
         """Executes the maintenance requests that were made for this node through other agents."""
-        self._events = EventLog(state, gossip, self._orders.on_announcement)
+        self._events = EventLog(state, gossip, self._orders.on_announcement, lambda: count_change(EVENTS))
         self.event_servicer = EventServicer(self._events, callers)
         self.servicer = AgentServicer(self._driver, agent, tokens, callers, with_scripts=settings.enable_script_checks)
 

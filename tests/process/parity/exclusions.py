@@ -101,7 +101,7 @@ WITHOUT_HTTP_FORM: Final = {
         "Request.without_check_outputs",
         "ListServiceInstances WatchServiceInstances ListNodeServices ListChecks ExecuteQuery ListLocalChecks",
     ),
-    *_fields("ListLocalServicesRequest", "service_id service_name"),
+    *_fields("ListLocalServicesRequest", "service_id service_name with_checks"),
     *_fields("ListMembersRequest", "name status"),
     "ListCoordinatesRequest.name",
     "ListLocalChecksRequest.concerning",

@@ -108,7 +108,7 @@ async def test_an_owner_runs_without_shared_memory(directory, monkeypatch):
     monkeypatch.setattr("rostra.common.files.memory_files.IN_MEMORY", str(directory / "missing"))
     async with owner(directory) as hint:
         before = hint.mark("")
-        hint.count_change("")
+        hint.count_change()
         assert (hint.mark("") != before, os.listdir(directory)) == (True, [])
 
 

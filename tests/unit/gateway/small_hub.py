@@ -304,6 +304,9 @@ class SmallAgent:
     async def list_refused(self, service_name: str = "") -> Sequence[RefusedEntry]:
         return ()
 
+    async def list_with_checks(self, **selection):
+        return await self.list_services(**selection), None
+
     async def list_checks(self, *, concerning: Sequence[str] = ()) -> Sequence[Check]:
         found = [self.checks[key] for key in sorted(self.checks)]
         return [each for each in found if not concerning or each.service_id in ("", *concerning)]

@@ -26,7 +26,7 @@ async def test_a_barrier_does_not_cover_a_commit_after_it_was_sent(world, hub, h
     catalog.barriers.clear()
     sent = hub.barrier(Consistency.DEFAULT)
     await until(lambda: catalog.barriers)
-    hint.count_change("")
+    hint.count_change()
     catalog.barrier_gate.set()
     await sent
     assert hub.immediate_barrier(Consistency.DEFAULT, 1) is None

@@ -72,7 +72,7 @@ def should_compress(headers: Sequence[Header], body: bytes) -> bool:
 
 def compressed_now(response: HttpResponse) -> HttpResponse:
     """Returns the response with its body compressed."""
-    return HttpResponse(response.status, (GZIP, *response.headers), compress(response.body))
+    return HttpResponse(response.status, (GZIP, *response.headers), compress(response.body), response.expires_ns)
 
 
 async def compressed(response: HttpResponse) -> HttpResponse:

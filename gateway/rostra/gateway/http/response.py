@@ -47,6 +47,8 @@ class HttpResponse(Struct, frozen=True):
     status: int = 200
     headers: Sequence[Header] = (VARY,)
     body: bytes = b""
+    expires_ns: int = 0
+    """The wall-clock time from which the response is outdated even if its route's ``version`` is the same; 0: never."""
 
 
 class StreamedResponse(Struct, frozen=True):

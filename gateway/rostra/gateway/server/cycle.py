@@ -19,17 +19,17 @@ from typing import Final
 from msgspec import field
 from msgspec.structs import replace
 
+from rostra.common.rpc.caller import TOKEN
 from rostra.common.tracing.steps import NO_STEP, SPANS, STEP, Step, is_recording
 from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, STATE_KEY, accept
-from rostra.gateway.api.base.route import Route
+from rostra.gateway.api.base.route import Route, Version
 from rostra.gateway.http.compression import accepts_gzip, compressed
-from rostra.gateway.http.response import KEEP_ALIVE, HttpResponse, StreamedResponse
+from rostra.gateway.http.response import HttpResponse, StreamedResponse
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.templates import KeyReadTemplate, ReadTemplate, template_of
 from rostra.gateway.server.refused_writes import log_refused_write
 from rostra.gateway.server.reply import ClientGone, ResponseWriter
 from rostra.gateway.server.request_log import StartedRequest
-from rostra.gateway.server.router import response_key
 from rostra.gateway.server.view_reads import KeyViewRead, ViewRead
 from rostra.views.access.callers import TokenPermissions
 
@@ -114,30 +114,35 @@ class RequestCycle(ResponseWriter):
             )
             if preset_response is not None:
                 self.send(preset_response)
-            elif route is not None and route.version is not None and (version := route.version()) is not None:
-                self._serve_versioned(route, version)
+            elif route is not None and route.version is not None and self._start_versioned(route, route.version):
+                return
             elif route is None or route.read is None or not self._start_without_task(route):
                 self.serve_in_task()
         except Exception as error:
             self.fail(error)
 
-    def _serve_versioned(self, route: Route, version: object) -> None:
-        """Resends the route's last response if neither its ``version`` nor the token's permissions have changed. Otherwise runs the
-        handler. ``version`` is a value that changes whenever the route's response does."""
+    def _start_versioned(self, route: Route, version_of: Version) -> bool:
+        """Resends the route's last response if neither its version nor the token's permissions have changed. Otherwise runs the handler,
+        and caches its response. Returns False if the response cannot be cached."""
         listener = self.listener
+        if self.trace and is_recording():  # a recorded trace must show the call to the service
+            return False
         request = listener.guard.admit_now(route, self.head.request(b"", self._protocol.peer))
-        # a recorded trace must show the call to the service
-        is_cacheable = self.connection is KEEP_ALIVE and not (self.trace and is_recording())
-        if request is None or not is_cacheable or (key := response_key(self.head, request.secret)) is None:
-            self.serve_in_task()
-        elif response := listener.last_responses.find(key, (version, request.permissions)):
-            listener.defer(partial(self.write, response))
+        key = request and listener.router.response_key(self.head, request.secret)
+        if request is None or key is None or (version := version_of(request)) is None:
+            return False
+        version = version, request.permissions
+        if (response := listener.last_responses.find(key, version)) is not None:
+            listener.defer(partial(self.send, response))
         else:
-            self.send_later(partial(self._serve_and_cache, key, (version, request.permissions)))
+            self.send_later(partial(self._serve_and_cache, route, request.secret, key, version))
+        return True
 
-    async def _serve_and_cache(self, key: object, version: object) -> HttpResponse | StreamedResponse:
+    async def _serve_and_cache(self, route: Route, secret: str, key: object, version: object) -> HttpResponse | StreamedResponse:
         response = await self._serve(may_block=False)
-        if isinstance(response, HttpResponse) and response.status == 200:
+        if TOKEN.get() != secret:  # the agent's default token was replaced before the task started
+            return response
+        if isinstance(response, HttpResponse) and (response.status == 200 or response.status in route.result_statuses):
             if accepts_gzip(self.head.headers.get("accept-encoding", "")):
                 response = await compressed(response)
             self.listener.last_responses.store(key, version, response)

@@ -1,52 +1,58 @@
-"""Caches the last responses of routes that have a ``version`` function, such as the member list. A response is reused while the version
-stays the same.
+"""Caches the last responses of the routes that have a ``version`` function (docs/design/gateway.md#last-responses).
 
-It is reused only within the second of its ``Date`` header. So a service that hangs, and no longer updates its version, is still
-noticed.
+A response is reused while the route's version and the token's permissions stay the same. It has no age limit of its own: the version of a
+service that hangs becomes unknown.
 """
 
+import time
+from collections import OrderedDict
 from typing import Final
 
 from rostra.common.hints import SAVED_READS
-from rostra.gateway.http.response import KEEP_ALIVE, LENGTH, DateHeader, Header, HttpResponse, encode_head
+from rostra.gateway.http.response import HttpResponse
 
 MAX_BYTES: Final = 16 << 20
-KEY_BYTES: Final = 8192
-"""Estimated memory for the URL, the token and the headers of each entry."""
+KEY_BYTES: Final = 4096
+"""Estimated memory for the URL, the token, the headers and the version of each entry."""
 
 
 class LastResponses:
-    """Encoded responses for keep-alive connections. ``headers`` are added to each."""
+    """The last response to each request. The one that was stored first is dropped first."""
 
-    def __init__(self, date: DateHeader, headers: tuple[Header, ...]) -> None:
-        self._date = date
-        self._headers = headers
-        self._responses: dict[object, tuple[object, bytes]] = {}
-        self._second = b""
+    def __init__(self) -> None:
+        self._responses: OrderedDict[object, tuple[object, HttpResponse]] = OrderedDict()
         self._size = 0
         self._hits = 0
 
-    def find(self, key: object, version: object) -> bytes:
-        """Returns the response, or empty bytes."""
-        if self._date.now() != self._second:
-            self.clear()
-        known, response = self._responses.get(key, (None, b""))
-        if known != version:
-            return b""
+    def find(self, key: object, version: object) -> HttpResponse | None:
+        entry = self._responses.get(key)
+        if entry is None or entry[0] != version or 0 < entry[1].expires_ns <= time.time_ns():
+            return None
         self._hits += 1
-        return response
+        return entry[1]
 
     def store(self, key: object, version: object, response: HttpResponse) -> None:
         """Caches a response. ``version`` must have been read before the response was requested."""
-        self._size += len(response.body) + KEY_BYTES
-        if self._size <= MAX_BYTES:
-            start = encode_head(response.status, (*response.headers, *self._headers), self._second, LENGTH % len(response.body), KEEP_ALIVE)
-            self._responses[key] = version, start + response.body
+        self._drop(key)
+        if _size_of(response) > MAX_BYTES:
+            return
+        self._responses[key] = version, response
+        self._size += _size_of(response)
+        while self._size > MAX_BYTES:
+            self._drop(next(iter(self._responses)))
+
+    def _drop(self, key: object) -> None:
+        if (entry := self._responses.pop(key, None)) is not None:
+            self._size -= _size_of(entry[1])
 
     def clear(self) -> None:
-        self._responses, self._size, self._second = {}, 0, self._date.now()
+        self._responses, self._size = OrderedDict(), 0
 
     def report(self) -> None:
         """Adds the hits since the last call to the metric."""
         SAVED_READS.labels("response").inc(self._hits)
         self._hits = 0
+
+
+def _size_of(response: HttpResponse) -> int:
+    return KEY_BYTES + len(response.body)

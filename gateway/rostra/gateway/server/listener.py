@@ -90,7 +90,7 @@ class HttpListener:
         """Refuses blocked endpoints, writes from forbidden addresses, and requests from foreign web pages."""
         self.router = Router(table, reads, self.rules, self.guard, settings, self.rates.writes)
         self.date = DateHeader()
-        self.last_responses = LastResponses(self.date, self.rules.headers)
+        self.last_responses = LastResponses()
         self.batches = {each: ReadBatch(reads.reader, self.cached_response, each) for each in (Consistency.DEFAULT, Consistency.CONSISTENT)}
         """For each consistency, collects the reads of one loop iteration, so that they share a barrier."""
         self.small_reads = SmallReads(reads, keys, in_process, self.spawn, read_hint)

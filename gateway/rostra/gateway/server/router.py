@@ -17,6 +17,7 @@ from rostra.common.first_use import lazy_proxy, load
 from rostra.common.listener.write_queue import WriteQueue
 from rostra.common.loop.time_slices import start_request, take_turn
 from rostra.errors import Unavailable
+from rostra.gateway.api.base.remote_datacenters import other_datacenter
 from rostra.gateway.api.base.route import Route, Table, allow_header
 from rostra.gateway.http.heads import RequestRefused, split_target
 from rostra.gateway.http.request import NO_PARAMETERS, Parameters, Request, clean_path, decode_path
@@ -42,7 +43,9 @@ MAX_PREPARED: Final = MAX_RESULT_SETS
 MAX_PREPARED_BYTES: Final = 2048
 """The read of a request is not cached if its URL and its ``READ_HEADERS`` are longer."""
 READ_HEADERS: Final = frozenset({"accept-encoding", "x-consul-namespace", "x-consul-partition"})
-"""All headers that ``Route.read`` may use."""
+"""All headers that ``Route.read`` may use. The handler of a route with a version may use ``Accept`` too."""
+UNSHARED_PARAMETERS: Final = frozenset({"index", "hash", "consistent"})
+"""A request with one of these never gets a last response: it must wait for a change, or for a quorum."""
 
 
 class Head(Struct, frozen=True):
@@ -81,6 +84,7 @@ class Router:
         self._writes = writes
         self._rules = rules
         self._guard = guard
+        self._datacenter = settings.datacenter
         self._console_path = settings.console.content_path.encode()
         self._console = lazy_proxy("the web console", lambda: Console(settings, rules.pages, self._get_anonymously, has_acl=guard.is_on))
 
@@ -152,6 +156,18 @@ class Router:
             if (template := read if isinstance(read, KeyReadTemplate) else template_of(read)) is not None:
                 self.templates[head.route.path, head.query, varying] = template
         return read
+
+    def response_key(self, head: Head, secret: str) -> object:
+        """Returns the key under which requests share the last response of a route with a version. Returns None if this request is too long,
+        has one of the ``UNSHARED_PARAMETERS``, or names another datacenter."""
+        parameters = head.parameters
+        if parameters is None or not UNSHARED_PARAMETERS.isdisjoint(parameters):
+            return None
+        if "dc" in parameters and other_datacenter(parameters.get("dc"), self._datacenter):
+            return None
+        varying = (head.headers.get("accept"), *_read_header_values(head.headers))
+        size = len(head.url) + len(secret) + sum(map(len, filter(None, varying)))
+        return None if size > MAX_PREPARED_BYTES else (head.url, secret, varying)
 
     def clear_caches(self) -> None:
         """Drops what earlier requests have prepared."""
@@ -225,14 +241,6 @@ def _cache_key(head: Head, permissions: TokenPermissions) -> tuple[bytes, object
     # topic kind. Otherwise it has the permissions object.
     kind = head.route and head.route.read_shared_by
     return head.url, (kind and permissions.visible.get(kind)) or permissions, _read_header_values(head.headers)
-
-
-def response_key(head: Head, secret: str) -> object:
-    """Returns the key under which requests share a cached response. Returns None if this request is too long, or may concern another
-    datacenter."""
-    varying = _read_header_values(head.headers)
-    size = len(head.url) + len(secret) + sum(map(len, filter(None, varying)))
-    return None if head.parameters is None or "dc" in head.parameters or size > MAX_PREPARED_BYTES else (head.url, secret, varying)
 
 
 def is_redirected(raw_path: bytes) -> bool:

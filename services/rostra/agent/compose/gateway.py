@@ -8,8 +8,9 @@ Ports:  ``ports.http`` (8500), ``ports.https`` and ``ports.grpc`` (8502).
 Offers: NodeService and AggregatedDiscoveryService. Its gRPC port also has the public methods of all other services.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
+from typing import Any
 
 from grpc import aio
 
@@ -28,6 +29,7 @@ from rostra.agent.upstream.elections import Elections
 from rostra.agent.upstream.members import RaftByConsensus, RaftByGossip, RaftInProcess
 from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.first_use import lazy_proxy
+from rostra.common.model.consistency import Consistency
 from rostra.common.model.servers import RaftSource
 from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.agent import AgentClient
@@ -114,8 +116,18 @@ def build_http(
     in_process_reads, in_process_lists = (catalog.role.small_reads, catalog.role.in_process_lists) if catalog else (None, None)
     raft = _raft_source(process, views, colocated.consensus)
     local = local or wiring.in_process
-    gossip_hint = colocated.gossip.hint if colocated.gossip else process.hint_of("gossip")
-    local_hint = colocated.local.hint if colocated.local else process.hint_of("local")
+    members_version, local_version = _changes_of(process, "gossip", colocated.gossip), _changes_of(process, "local", colocated.local)
+
+    def catalog_version() -> object:
+        if catalog is None:
+            return hub._watch_driver.current_version()
+        return catalog.role.small_reads.fresh_now(Consistency.DEFAULT) and catalog.role.driver.applied.index
+
+    def datacenters_version() -> object:
+        """Includes the members, because this server's gossip knows of a join before the stream reports it."""
+        version = views.datacenters.version() if hub._watch_driver.is_reporting() else None
+        return version and (version, members_version())
+
     backends = Backends(
         reader=hub,
         writer=hub,
@@ -128,7 +140,6 @@ def build_http(
         dns=DnsClient(wiring.in_process),
         dns_lookups=NodeLookups(control.node, colocated.dns) if colocated.dns else None,
         raft=raft,
-        leader_version=lambda: raft.known_leader() or hub.read_hint(),
         read_hint=hub.read_hint,
         catalog=CatalogClient(servers),
         keys=KeyValueClient(servers, in_process=in_process_reads, in_process_lists=in_process_lists),
@@ -147,8 +158,12 @@ def build_http(
         processes=control.node.processes,
         other_metrics=control.node.metrics,
         authorities=AuthorityFiles(AdmissionDirectory(settings.server.data_dir)).read if settings.keeps_certificates else None,
-        members_version=lambda: gossip_hint and gossip_hint.mark(identity.id),
-        services_version=lambda: local_hint and local_hint.mark(identity.id),
+        members_version=members_version,
+        local_version=local_version,
+        leader_version=lambda: raft.known_leader() or raft.version(),
+        raft_version=raft.version,
+        catalog_version=catalog_version,
+        datacenters_version=datacenters_version,
         callers=hub.callers,
         tokens=process.tokens,
         replica=replica,
@@ -165,6 +180,12 @@ def build_http(
         apply=lambda new: role.reload(*new[:2], read_only=new[2]),
     )
     return role
+
+
+def _changes_of(process: ProcessContext, role: str, service: Service[Any] | None) -> Callable[..., object]:
+    """Returns the function that reads a role's count of changes. ``service`` is the role, if it runs in this process."""
+    count = service.hint if service else process.count_of(role)
+    return count.mark if count else lambda *subjects: None
 
 
 def _reach_local(process: ProcessContext, colocated: Colocated, handlers: Handlers) -> tuple[aio.Channel, ReplicaAgent | None]:
@@ -205,5 +226,5 @@ def _raft_source(process: ProcessContext, views: Views, consensus: Consensus | N
     by_gossip = RaftByGossip(GossipClient(wiring.held("gossip")), process.identity.datacenter, views.hub, views.discovered)
     if process.identity.server and wiring.reaches("consensus"):
         direct, held = ConsensusClient(wiring.channel("consensus")), ConsensusClient(wiring.held("consensus"))
-        return RaftByConsensus(direct, views.hub, held, by_gossip)
+        return RaftByConsensus(direct, views.hub, held, by_gossip, process.count_of("consensus"))
     return by_gossip

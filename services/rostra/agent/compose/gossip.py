@@ -78,7 +78,7 @@ def build(process: ProcessContext, first_tags: Mapping[str, Mapping[str, str]]) 
         exits_after_leave=settings.roles.run == ("gossip",),
         rng=process.rng,
         replicated_keys=kept_keys,
-        on_member_change=partial(hint.count_change, identity.id),
+        on_member_change=hint.count_change,
     )
     process.wiring.follow_cluster(role.pinned_cluster)
     handlers = Handlers()

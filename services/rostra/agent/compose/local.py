@@ -1,5 +1,5 @@
 """Builds the local service, which manages this node's services, runs their health checks, and runs the configured watches. The *hint* is a
-counter of changes to the service list, which lets a gateway detect them without a call.
+counter of changes to the services, checks and events, which lets a gateway detect them without a call.
 
 Needs:  the views of a catalog; gossip, for user events.
 Ports:  none.
@@ -51,7 +51,6 @@ def build(process: ProcessContext, members: GossipClient, views: Views, control:
     settings, hub = process.settings, views.hub
     reader = LimitedReader(hub, hub.callers, TOKEN.get) if settings.acl.enabled else hub
     hint = process.own_hint("local")
-    count_change = partial(hint.count_change, process.identity.id)
     role = LocalRole(
         node=process.node_record(settings),
         own=[consul_service(settings.ports.server)] if process.identity.server else [],
@@ -66,17 +65,16 @@ def build(process: ProcessContext, members: GossipClient, views: Views, control:
         callers=hub.callers,
         population=hub.population,
         has_left=lambda: control.is_leaving,
-        on_service_change=count_change,
+        count_change=hint.count_change,
         before_sync=partial(wait_until_writable, process, hub) if process.identity.server else None,
         before_repair=None if process.wiring.is_here("gossip") else partial(_wait_for_own_turn, process, control.node.own, views),
         before_write=partial(_claim_generation, control.node.own),
     )
     control.node.own.has_unsent_failure = role.has_unsent_failure
-    hub.callers.listen(count_change)  # the service list is filtered by token, so changed permissions change it
-    count_change()
+    hub.callers.listen(hint.count_change)  # the lists are filtered by token, so changed permissions change them
     if process.tokens is not None:
         process.tokens.listen(role.permissions_changed)
-        process.tokens.listen(count_change)
+        process.tokens.listen(hint.count_change)
     process.reloader.register(process.node_record, apply=role.update_node)
     process.reloader.register(
         lambda new: new.discovery,

@@ -60,6 +60,7 @@ class DatacenterViews(Part):
         self._known: Mapping[str, Datacenter] = {}
         """The other datacenters, by lower-case name."""
         self._last_list: Sequence[Datacenter] = ()
+        self._changes = 0
         self._streamed: Mapping[str, Datacenter] = {}
         """Those of them that were in the last list from the hub's stream."""
         self._hubs: dict[str, Hub] = {}
@@ -75,9 +76,20 @@ class DatacenterViews(Part):
         if datacenters is self._last_list:
             return
         self._last_list = datacenters
+        self.count_change()
         if datacenters:
             self._known = self._streamed = self._others(datacenters)
             self._close_link_hubs()
+
+    def count_change(self) -> None:
+        """Changes ``version``. Call it after a write that changes the list, because the stream may report that later."""
+        self._changes += 1
+
+    def version(self) -> int | None:
+        """Returns a number that changes with the result of ``list``, as long as the stream is alive. Returns None if the stream has no
+        list, or if the order depends on distances, which it does not report."""
+        links = sum(each.is_link for each in self._streamed.values())
+        return self._changes if self._last_list and max(links, len(self._streamed) - links) <= 1 else None
 
     def knows(self, datacenter: str) -> bool:
         """Whether another datacenter is listed. It may be unreachable."""

@@ -12,6 +12,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
+from rostra.common.hints import CountReader
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
 from rostra.common.model.servers import (
@@ -189,6 +190,10 @@ class RaftByGossip(RaftSource):
     def known_leader(self) -> Leader:
         return _reported_leader(self._views)
 
+    def version(self) -> object:
+        known = self._followed.known() if self._followed is not None else ()
+        return (self.known_leader(), known) if known else None
+
     async def peers(self) -> Sequence[str]:
         if self._followed is not None and (known := self._followed.known()):
             return known
@@ -200,14 +205,23 @@ class RaftByConsensus(RaftSource):
     """The leader and the peers for a gateway whose consensus runs in another process. Consensus learns of a new leader before the views.
 
     Calls on ``held`` wait while the consensus process is being replaced. ``fallback`` is used while the views have failed over from this
-    server's catalog to another server (``is_on_fallback``).
+    server's catalog to another server (``is_on_fallback``). ``changes`` counts the changes of the leader and the configuration.
     """
 
-    def __init__(self, consensus: ConsensusClient, views: Hub, held: ConsensusClient, fallback: RaftByGossip) -> None:
+    def __init__(
+        self, consensus: ConsensusClient, views: Hub, held: ConsensusClient, fallback: RaftByGossip, changes: CountReader | None = None
+    ) -> None:
+        self._changes = changes
         self._held = held
         self._consensus = consensus
         self._views = views
         self._fallback = fallback
+
+    def version(self) -> object:
+        """Includes what the fallback depends on, because it also responds if a call fails."""
+        if self._changes is None or self._views.is_on_fallback or (count := self._changes.mark()) is None:
+            return None
+        return count, self._views.connection, self._fallback.known_leader()
 
     async def leader(self) -> Leader:
         if not self._views.is_on_fallback:
@@ -241,6 +255,11 @@ class RaftInProcess(RaftSource):
     def known_leader(self) -> Leader:
         leadership = self._engine.leadership
         return Leader(leadership.leader_name, leadership.leader_address)
+
+    def version(self) -> object:
+        """Includes the configuration's identity, because an equal one may be from a later log entry."""
+        configuration = self._engine.view.configuration
+        return self._engine.leadership, configuration, id(configuration)
 
     async def peers(self) -> Sequence[str]:
         return sorted(member.address for member in self._engine.view.configuration.members)

@@ -73,6 +73,11 @@ async def list_services(state: NodeState, guard: Guard, request: agent_pb2.ListL
     await page.fill(response.services, ((service.id, service) for service in services), to_message_if_visible, time_slice)
     response.next = page.next
     response.more = bool(page.next)
+    if request.with_checks and (listed := [service.id for service in response.services]):
+        checks = await list_checks(state, guard, agent_pb2.ListLocalChecksRequest(paged=True, concerning=listed))
+        if all(map(state.service, listed)):  # a service that has just lost its checks would look healthy
+            response.checks.SetInParent()
+            response.checks.MergeFrom(checks)
     return response
 
 

@@ -180,6 +180,10 @@ class RaftSource(Protocol):
         """Returns the result of ``leader`` if it is available without a call, and otherwise None."""
         return None
 
+    def version(self) -> object:
+        """Returns a value that changes with the leader and the peers, without a call. Returns None if there is none."""
+        return None
+
     async def leader_address(self) -> str:
         """Returns ``HOST:PORT`` of the leader, or an empty string if none is known."""
         return (await self.leader()).address

@@ -79,6 +79,16 @@ class AgentClient:
         pages = all_pages(fetch_page)
         return [service_from_proto(service) async for response in pages for service in response.services]
 
+    async def list_with_checks(self, *, service_id: str = "", name: str = "") -> tuple[Sequence[Service], Sequence[Check] | None]:
+        """Returns the services with this ID or name, and their checks together with those of the node. The checks are None if they did not
+        come with the same call, for example because they need several pages."""
+        request = agent_pb2.ListLocalServicesRequest(paged=True, service_id=service_id, service_name=name, with_checks=True)
+        first = await response_of(self._stub.ListLocalServices(request, timeout=self._limit_s))
+        if first.next:
+            return await self.list_services(service_id=service_id, name=name), None
+        has_checks = first.HasField("checks") and not first.checks.next
+        return [*map(service_from_proto, first.services)], [*map(check_from_proto, first.checks.checks)] if has_checks else None
+
     async def wait_for_service(self, known: Service, wait_s: float) -> Service:
         """Waits until the service with the ID of ``known`` differs from ``known``, for at most ``wait_s``. Returns its current state.
         Raises ``NotFound`` if there is no such service."""

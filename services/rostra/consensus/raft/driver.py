@@ -274,7 +274,7 @@ class Consensus:
             troubles.report(DIVERGED, "", source=self)
         else:
             troubles.clear(DIVERGED, source=self)
-        self._leadership.set(self._leadership_now())
+        self._publish_leadership()
 
     def publish_hint(self) -> None:
         """Publishes the hint. Call it after the core has changed, and before a message or a delivered entry reveals the change. Otherwise
@@ -464,7 +464,13 @@ class Consensus:
             self._last_leadership = seen
             if core.leader not in (None, self._leadership.value.leader):
                 self._transport.leader_changed(core.leader)
-            self._leadership.set(self._leadership_now())
+            self._publish_leadership()
+
+    def _publish_leadership(self) -> None:
+        """Call it after each change of the leader or the configuration, which the hint counts."""
+        if self._hint is not None:
+            self._hint.count_change()
+        self._leadership.set(self._leadership_now())
 
     @property
     def view(self) -> View:

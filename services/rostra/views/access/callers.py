@@ -200,7 +200,7 @@ class Callers:
         """The permissions of the recovery token, if there is one."""
 
     def listen(self, listener: Callable[[], None]) -> None:
-        """Calls ``listener`` whenever the permissions of any token are invalidated."""
+        """Calls ``listener`` whenever the permissions of any token are invalidated, or are returned without being cached."""
         self._listeners.append(listener)
 
     def _notify(self) -> None:
@@ -286,9 +286,10 @@ class Callers:
         responds."""
         if cached := self.cached_permissions(secret):
             return cached
-        if secret in self._recovery:
-            return await self._recovery_permissions(secret)
-        return await self._catalog_permissions(secret)
+        found = await (self._recovery_permissions(secret) if secret in self._recovery else self._catalog_permissions(secret))
+        if found is not self._known.get(secret):  # such as those of the down policy: nothing would report their end
+            self._notify()
+        return found
 
     async def refresh(self, secret: str) -> None:
         """Waits until the cached permissions of a token reflect every acknowledged revocation. Call it before a change that only this

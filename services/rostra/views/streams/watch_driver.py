@@ -25,7 +25,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from rostra.common.hints import HintReader, HintValue, read_scope
+from rostra.common.hints import COUNT_VALID_S, HintReader, HintValue, read_scope
 from rostra.common.loop.batching import ReturningClients
 from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.consistency import Consistency, Contact
@@ -234,6 +234,17 @@ class WatchDriver:
     def read_hint(self) -> HintValue | None:
         """Returns the read index that consensus publishes on this host."""
         return None if self._hint is None else self._hint.mark(read_scope(self.subscriptions.cluster_id, self._contact.consensus_process))
+
+    def is_reporting(self) -> bool:
+        """Whether the server has sent a heartbeat recently, so that it does not hang. The caller counts as a request, because an idle hub
+        gets few heartbeats."""
+        self.activity.mark_used()
+        return self._stream is not None and self._loop.time() < self._reported_at + COUNT_VALID_S
+
+    def current_version(self) -> HintValue | None:
+        """Returns the read index on this host, if the server is known to have applied it. Even its stale reads are then up to date."""
+        mark = self.read_hint()
+        return mark if mark and self.is_reporting() and mark[1] <= max(self._contact.applied_index, self.applied.index) else None
 
     @property
     def can_read_fresh_without_barrier(self) -> bool:

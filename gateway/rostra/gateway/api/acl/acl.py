@@ -12,7 +12,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from rostra.common.loop.time_slices import in_slices, start_request
-from rostra.common.model.access import AccessKind, AccessRecord
+from rostra.common.model.access import AccessKind, AccessRecord, Token
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.catalog import ReadOptions, Result
@@ -60,11 +60,12 @@ class AclEndpoints(AclEndpointGroup):
 
     def routes(self) -> Sequence[Route]:
         route = partial(Route, parameters=("dc",), checks=TENANCY_CHECKS)
+        by_name = partial(route, permissions=ACL_READ, version=self._versions.catalog)
         return [
             route("PUT", "/v1/acl/bootstrap", "Creates the first management token.", self.bootstrap, NO_PERMISSIONS, body=BootstrapBody),
             route("GET", "/v1/acl/replication", "Shows the ACL replication status.", self.replication, NO_PERMISSIONS),
-            route("GET", "/v1/acl/policy/name/{name}", "Shows a policy by name.", partial(self.get_by_name, AccessKind.POLICY), ACL_READ),
-            route("GET", "/v1/acl/role/name/{name}", "Shows a role by name.", partial(self.get_by_name, AccessKind.ROLE), ACL_READ),
+            by_name("GET", "/v1/acl/policy/name/{name}", "Shows a policy by name.", partial(self.get_by_name, AccessKind.POLICY)),
+            by_name("GET", "/v1/acl/role/name/{name}", "Shows a role by name.", partial(self.get_by_name, AccessKind.ROLE)),
             *self._routes_of(AccessKind.TOKEN, "accessor", self.set_token, TokenBody, ("policy", "role", "authmethod", "servicename")),
             *self._routes_of(AccessKind.POLICY, "policy", self.set_policy, PolicyBody),
             *self._routes_of(AccessKind.ROLE, "role", self.set_role, RoleBody, ("policy",)),
@@ -83,11 +84,11 @@ class AclEndpoints(AclEndpointGroup):
         return [
             route("PUT", path, f"Creates {one}.", write, ACL_WRITE, ("dc",), body=body),
             route("GET", with_id, f"Shows {one}.", partial(self.get, kind), ACL_READ, ("dc", *expanded, "index", "wait"),
-                  permissions_if=(partial(_is_own_token, kind), NO_PERMISSIONS)),
+                  permissions_if=(partial(_is_own_token, kind), NO_PERMISSIONS), version=self._versions.catalog),
             route("PUT", with_id, f"Updates {one}.", write, ACL_WRITE, ("dc",), body=body),
             route("DELETE", with_id, f"Deletes {one}.", partial(self.delete, kind), ACL_WRITE, ("dc",)),
             route("GET", f"/v1/acl/{several.replace(' ', '-')}", f"Lists the {several}.", partial(self.list, kind), ACL_READ,
-                  ("dc", *filters, "filter", "index", "wait")),
+                  ("dc", *filters, "filter", "index", "wait"), version=self._versions.catalog),
         ]  # fmt: skip
 
     async def bootstrap(self, request: Request) -> HttpResponse:
@@ -130,7 +131,7 @@ class AclEndpoints(AclEndpointGroup):
         result = await self._wait(acl.own_token(secret, options), options)
         if is_set(request.parameters, "expanded"):
             return await self._expanded(request, result.value.accessor_id, secret)
-        return self._json(request, token_record(replace(result.value, secret_id=secret)), _read_headers(result))
+        return until_expiry(self._json(request, token_record(replace(result.value, secret_id=secret)), _read_headers(result)), result.value)
 
     async def get(self, kind: AccessKind, request: Request) -> HttpResponse:
         if _is_own_token(kind, request):
@@ -157,7 +158,7 @@ class AclEndpoints(AclEndpointGroup):
         result = await self._wait(found, options)
         records = in_slices(result.value, await start_request())
         body = join_list([encode_json(acl_record(record, listed=True)) async for record in records])
-        return self._encoded(request, body, _read_headers(result))
+        return until_expiry(self._encoded(request, body, _read_headers(result)), *result.value)
 
     async def delete(self, kind: AccessKind, request: Request) -> HttpResponse:
         """Deletes a record. Returns ``true`` also for an unknown one."""
@@ -182,7 +183,7 @@ class AclEndpoints(AclEndpointGroup):
             if kind is AccessKind.TOKEN:  # as in Consul; py-consul would return None for a 404
                 raise PermissionDenied(ACL_NOT_FOUND) from None
             return _missing(kind)
-        return self._json(request, acl_record(result.value), _read_headers(result))
+        return until_expiry(self._json(request, acl_record(result.value), _read_headers(result)), result.value)
 
     async def _expanded(self, request: Request, accessor_id: str, secret: str = "") -> HttpResponse:
         """Returns a token with its policies and roles. This needs acl:read, even for the request's own token. ``secret`` is the token's
@@ -193,7 +194,8 @@ class AclEndpoints(AclEndpointGroup):
         except NotFound:
             raise PermissionDenied(ACL_NOT_FOUND) from None
         token, expansion = result.value
-        return self._json(request, expanded_record(replace(token, secret_id=secret or token.secret_id), expansion), _read_headers(result))
+        record = expanded_record(replace(token, secret_id=secret or token.secret_id), expansion)
+        return until_expiry(self._json(request, record, _read_headers(result)), token)
 
     async def _wait[T](self, response: Awaitable[Result[T]], options: ReadOptions) -> Result[T]:
         """Awaits the result of a read. A blocking query occupies one of the shared query slots meanwhile."""
@@ -203,6 +205,12 @@ class AclEndpoints(AclEndpointGroup):
     def _read_options(self, request: Request) -> ReadOptions:
         options = self._options(request)
         return ReadOptions(options.consistency, options.index, options.wait_s, request.parameters.get("filter"))
+
+
+def until_expiry(response: HttpResponse, *shown: AccessRecord) -> HttpResponse:
+    """Limits the reuse of a response to the life of the tokens that it shows, because a token expires without a write."""
+    ends_ns = (each.expiration_time_ns for each in shown if isinstance(each, Token) and each.expiration_time_ns)
+    return replace(response, expires_ns=min(ends_ns, default=0))
 
 
 def _is_own_token(kind: AccessKind, request: Request) -> bool:

@@ -13,7 +13,7 @@ from rostra.common.model.access import AccessKind, Invitation, Link, Token
 from rostra.common.model.access_rules import is_uuid
 from rostra.common.text.durations import parse_duration
 from rostra.errors import BadRequest, NotFound
-from rostra.gateway.api.acl.acl import AclEndpointGroup
+from rostra.gateway.api.acl.acl import AclEndpointGroup, until_expiry
 from rostra.gateway.api.acl.records import LinkRecord, format_time
 from rostra.gateway.api.acl.requests import LinkBody
 from rostra.gateway.api.base.permissions import ACL_READ, ACL_WRITE
@@ -59,7 +59,7 @@ class InvitationEndpoints(AclEndpointGroup):
         return [
             Route("PUT", "/v1/acl/invitation", "Creates an invitation for new machines.", self.create, ACL_WRITE, ("dc",),
                   body=InvitationBody),
-            Route("GET", "/v1/acl/invitations", "Lists the invitations.", self.list, ACL_READ, ("dc",)),
+            Route("GET", "/v1/acl/invitations", "Lists the invitations.", self.list, ACL_READ, ("dc",), version=self._versions.catalog),
             Route("DELETE", "/v1/acl/invitation/{invitation}", "Revokes an invitation.", self.revoke, ACL_WRITE, ("dc",),
                   errors=UNKNOWN_NAME),
         ]  # fmt: skip
@@ -77,7 +77,8 @@ class InvitationEndpoints(AclEndpointGroup):
 
     async def list(self, request: Request) -> HttpResponse:
         tokens = (await self._acl_client(request).list(AccessKind.TOKEN, invitations=True)).value
-        return self._json(request, [_record(each) for each in tokens if isinstance(each, Token) and each.invitation is not None])
+        records = [_record(each) for each in tokens if isinstance(each, Token) and each.invitation is not None]
+        return until_expiry(self._json(request, records), *tokens)
 
     async def revoke(self, request: Request) -> HttpResponse:
         """Deletes an invitation, but never an ordinary token. The error does not repeat the ID, because it may be a secret."""

@@ -42,8 +42,10 @@ class TemplateEndpoints(AclEndpointGroup):
 
     def routes(self) -> Sequence[Route]:
         return [
-            Route("GET", "/v1/acl/templated-policies", "Lists the templated policies.", self.list, ACL_READ),
-            Route("GET", "/v1/acl/templated-policy/name/{name}", "Shows a templated policy.", self.get, ACL_READ),
+            Route("GET", "/v1/acl/templated-policies", "Lists the templated policies.", self.list, ACL_READ,
+                  version=self._versions.catalog),
+            Route("GET", "/v1/acl/templated-policy/name/{name}", "Shows a templated policy.", self.get, ACL_READ,
+                  version=self._versions.catalog),
             Route("POST", "/v1/acl/templated-policy/preview/{name}", "Previews the policy that a template generates.", self.preview,
                   ACL_READ, body=VariablesBody, is_read_only=True),
         ]  # fmt: skip

@@ -55,7 +55,8 @@ class EventEndpoints(EndpointGroup):
                   descriptions={name: f"Regular expression: only agents with a matching {name} store the event." for name in FILTERS}),
             Route("GET", "/v1/event/list", "Lists the most recent user events that this agent received.", self.list,
                   (Requirement(Resource.EVENT, READ, hides=True),), ("name", *FILTERS, "index", "wait"), checks=TENANCY_CHECKS,
-                  rated=RateLimiting.NEVER, descriptions={name: _LIST_FILTER_DESCRIPTION.format(name) for name in FILTERS}),
+                  rated=RateLimiting.NEVER, version=self._versions.events,
+                  descriptions={name: _LIST_FILTER_DESCRIPTION.format(name) for name in FILTERS}),
         ]  # fmt: skip
 
     async def fire(self, request: Request) -> HttpResponse:

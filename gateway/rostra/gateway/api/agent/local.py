@@ -87,19 +87,20 @@ class LocalEndpoints(EndpointGroup):
 
         # At a replica, each PUT is a write to the servers, and so uses the write queue. Heartbeats are exempt.
         is_queued = route.method == "PUT" and route.handle not in (self.check_pass, self.check_warn, self.check_fail, self.check_update)
-        return msgspec.structs.replace(route, handle=handle, is_queued=is_queued, errors={**route.errors, **REPLICA_ERRORS})
+        # There is no version, because the response depends on the client's address.
+        return msgspec.structs.replace(route, handle=handle, is_queued=is_queued, errors={**route.errors, **REPLICA_ERRORS}, version=None)
 
     def _routes(self) -> Sequence[Route]:
         route = partial(Route, checks=TENANCY_CHECKS, rated=RateLimiting.NEVER)
-        health = partial(route, parameters=("format",), result_statuses=HEALTH_STATUSES)
+        health = partial(route, parameters=("format",), result_statuses=HEALTH_STATUSES, version=self._versions.local_health)
         check = partial(route, permissions=(WRITE_NODE, WRITE_SERVICE))  # for a check of the node, or of a service
         heartbeat = partial(check, errors=UNKNOWN_NAME)
         read_service = (Requirement(Resource.SERVICE, READ, On.BODY_OR_RECORD),)
         return [
             route("GET", "/v1/agent/services", "Lists this node's services.", self.services, (SEE_SERVICES,), ("filter",),
-                  version=self._backends.services_version),
+                  version=self._versions.local_services),
             route("GET", "/v1/agent/service/{service}", "Shows a service of this node.", self.service, read_service, ("hash", "wait"),
-                  errors=UNKNOWN_NAME),
+                  errors=UNKNOWN_NAME, version=self._versions.local_services),
             health("GET", "/v1/agent/health/service/id/{service}", "Shows the health of a service.", self.health_by_id, read_service),
             health("GET", "/v1/agent/health/service/name/{service}", "Shows the health of all services with a name.", self.health_by_name,
                    (Requirement(Resource.SERVICE, READ, On.PATH),)),
@@ -110,7 +111,7 @@ class LocalEndpoints(EndpointGroup):
             route("PUT", "/v1/agent/service/maintenance/{service}", "Enables or disables maintenance mode for a service.",
                   self.service_maintenance, (WRITE_SERVICE,), ("enable", "reason"), needs_one_of=("enable",), errors=UNKNOWN_NAME),
             route("GET", "/v1/agent/checks", "Lists this node's checks.", self.checks,
-                  (Requirement(Resource.NODE, READ, On.AGENT, hides=True), SEE_SERVICES), ("filter",)),
+                  (Requirement(Resource.NODE, READ, On.AGENT, hides=True), SEE_SERVICES), ("filter",), version=self._versions.local_checks),
             route("GET", "/v1/agent/refused", "Lists what this node could not register, and why.", self.refused,
                   (Requirement(Resource.NODE, READ, On.AGENT, hides=True), SEE_SERVICES), ("service",)),
             check("PUT", "/v1/agent/check/register", "Registers a check of this node.", self.register_check, body=AgentCheckBody),
@@ -206,14 +207,15 @@ class LocalEndpoints(EndpointGroup):
 
     async def _health(self, *, service_id: str = "", name: str = "") -> list[HealthRecord]:
         """Returns the services, each with its own checks and those of the node."""
-        services = await self._backends.agent.list_services(service_id=service_id, name=name)
-        checks = await self._backends.agent.list_checks(concerning=[service.id for service in services]) if services else ()
+        services, checks = await self._backends.agent.list_with_checks(service_id=service_id, name=name)
+        if services and checks is None:
+            checks = await self._backends.agent.list_checks(concerning=[service.id for service in services])
+            if {service.id for service in services} - {check.service_id for check in checks}:  # it may have been deregistered meanwhile
+                remaining = {service.id for service in await self._backends.agent.list_services(service_id=service_id, name=name)}
+                services = [service for service in services if service.id in remaining]
         by_service: dict[str, list[Check]] = {}
-        for check in checks:
+        for check in checks or ():
             by_service.setdefault(check.service_id, []).append(check)
-        if any(service.id not in by_service for service in services):  # it may have been deregistered between the two reads
-            remaining = {service.id for service in await self._backends.agent.list_services(service_id=service_id, name=name)}
-            services = [service for service in services if service.id in remaining]
         found = []
         for service in services:
             relevant = sorted(by_service.get(service.id, []) + by_service.get("", []), key=lambda check: check.check_id)

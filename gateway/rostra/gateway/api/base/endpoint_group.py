@@ -9,6 +9,7 @@ from rostra.common.role_clients.catalog import CatalogClient
 from rostra.gateway.api.base.commands import CommandEndpoint
 from rostra.gateway.api.base.remote_datacenters import other_datacenter
 from rostra.gateway.api.base.upstreams import Backends
+from rostra.gateway.api.base.versions import Versions
 from rostra.gateway.http.encoding import encode_json
 from rostra.gateway.http.render import render_encoded
 from rostra.gateway.http.request import ReadOptions, Request, read_options
@@ -33,6 +34,7 @@ class EndpointGroup:
 
     def __init__(self, context: EndpointContext) -> None:
         self._backends = context.backends
+        self._versions = Versions(context.backends)
         self._settings = context.settings
         self._query_slots = context.query_slots
 

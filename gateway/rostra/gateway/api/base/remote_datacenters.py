@@ -45,6 +45,10 @@ class Datacenters(Protocol):
         """Names of all datacenters including this one, nearest first."""
         ...
 
+    def count_change(self) -> None:
+        """Records a write that changes that list."""
+        ...
+
 
 def other_datacenter(name: str, own: str) -> str:
     """Returns ``name`` in lower case, or an empty string if it is this agent's ``own`` datacenter."""

@@ -27,6 +27,8 @@ from rostra.gateway.settings import Limits
 type Handler = Callable[[Request], Awaitable[HttpResponse | StreamedResponse]]
 type PrepareRead = Callable[[Request], Read | KeyReadTemplate | None]
 """Prepares a read from the request alone, so that it can be served without the route's handler. Returns None if the handler is needed."""
+type Version = Callable[[Request], object]
+"""Returns a value that changes before the response to an authorized request does, or None if that is unknown."""
 type RequestCheck = Callable[[Request], None]
 
 SHORT_BODY_BYTES: Final = 1024
@@ -79,8 +81,9 @@ class Route(Struct, frozen=True):
     is_queued: bool = False
     """Whether requests wait in the write queue, which limits concurrent writes, although the path is not in ``router.QUEUED_PATHS``. It is
     for routes that write to the servers only at some gateways."""
-    version: Callable[[], object] | None = None
-    """Returns a value that changes before the response does, or None if unknown. While it stays the same, the last response is reused."""
+    version: Version | None = None
+    """What the response depends on, usually a method of ``Versions``. While it stays the same, the last response is reused for the same
+    URL, token and permissions. The handler must then not use the client's address, or headers other than those in ``response_key``."""
     read_view: Callable[[Request], Read | None] | None = None
     """Prepares the read of a key from a view, which is used once the key is requested repeatedly."""
     is_trivial: bool = False

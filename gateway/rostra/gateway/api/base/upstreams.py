@@ -108,11 +108,17 @@ class Backends(Struct, frozen=True, kw_only=True):
     callers: Callers | None = None
     """Resolves a token to its permissions."""
     members_version: Callable[[], object] = lambda: None
-    """Returns a value that changes whenever the member list does, so that a response can be reused until then."""
-    services_version: Callable[[], object] = lambda: None
-    """The same for the services of this node."""
-    leader_version: Callable[[], object] | None = None
-    """The same for the leader. Each is the ``Route.version`` of a route."""
+    """Returns a value that changes whenever the member list does, or None if that is unknown. ``Versions`` passes it to the routes."""
+    local_version: Callable[..., object] = lambda *subjects: None
+    """The same for the services of this node, and for the given subjects of the local role's hint."""
+    leader_version: Callable[[], object] = lambda: None
+    """The same for the leader."""
+    raft_version: Callable[[], object] = lambda: None
+    """The same for the leader and the Raft configuration."""
+    catalog_version: Callable[[], object] = lambda: None
+    """The same for the result of any read of this server's catalog."""
+    datacenters_version: Callable[[], object] = lambda: None
+    """The same for the list of datacenters."""
     read_hint: Callable[[], object] = lambda: None
     """Returns the read index that consensus publishes on this host. While it returns None, every barrier for a default read needs a message
     to a server."""

@@ -26,8 +26,12 @@ class DatacenterReads(EndpointGroup):
     def routes(self) -> Sequence[Route]:
         return [
             Route("GET", "/v1/catalog/datacenters", "Lists the datacenters.", self.datacenters, NO_PERMISSIONS, ("cached",),
-                  checks=(check_read_parameters,)),
+                  checks=(check_read_parameters,), version=self._version),
         ]  # fmt: skip
+
+    def _version(self, request: Request) -> object:
+        """With ``?cached`` there is none, because each request must renew the result that is kept for an outage."""
+        return None if "cached" in request.parameters else self._backends.datacenters_version()
 
     async def datacenters(self, request: Request) -> HttpResponse:
         """Fetches the list from a server, because a client agent is not in the WAN pool."""

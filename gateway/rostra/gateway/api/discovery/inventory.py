@@ -32,10 +32,14 @@ class InventoryReads(EndpointGroup):
         blocking = ("dc", "stale", "consistent", "index", "wait")
         return [
             Route("GET", "/v1/operator/usage", "Counts the nodes, services and instances.", self.usage, OPERATOR_READ,
-                  (*blocking, "global"), checks=TENANCY_CHECKS, errors=OLD_SERVERS),
+                  (*blocking, "global"), checks=TENANCY_CHECKS, errors=OLD_SERVERS, version=self._usage_version),
             Route("GET", "/v1/internal/ui/services", "Lists the services with their nodes and the number of checks in each state.",
-                  self.services, (SEE_SERVICES, SEE_NODES), (*blocking, "filter"), checks=TENANCY_CHECKS, errors=OLD_SERVERS),
+                  self.services, (SEE_SERVICES, SEE_NODES), (*blocking, "filter"), checks=TENANCY_CHECKS, errors=OLD_SERVERS,
+                  version=self._versions.catalog),
         ]  # fmt: skip
+
+    def _usage_version(self, request: Request) -> object:
+        return None if "global" in request.parameters else self._versions.catalog(request)
 
     async def usage(self, request: Request) -> HttpResponse:
         """Returns the usage counts. With ``?global``, they cover all datacenters except linked clusters (separate clusters that this one

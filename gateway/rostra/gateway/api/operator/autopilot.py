@@ -105,13 +105,18 @@ class AutopilotEndpoints(EndpointGroup):
         route, path = partial(Route, rated=RateLimiting.OPERATOR), "/v1/operator/autopilot"
         read = partial(route, permissions=OPERATOR_READ, parameters=("dc",), checks=(check_read_parameters,))
         return [
-            read("GET", f"{path}/configuration", "Shows the autopilot configuration.", self.configuration),
+            read("GET", f"{path}/configuration", "Shows the autopilot configuration.", self.configuration,
+                 version=self._configuration_version),
             route("PUT", f"{path}/configuration", "Updates the autopilot configuration.", self.set_configuration, OPERATOR_WRITE,
                   ("dc", "cas"), body=ConfigurationBody, responses=JSON_ONLY),
             read("GET", f"{path}/health", "Shows the health of the servers.", self.health,
                  result_statuses={UNHEALTHY: "A server is unhealthy, or a limit was reached."}),
             read("GET", f"{path}/state", "Shows the autopilot state of the servers.", self.state),
         ]  # fmt: skip
+
+    def _configuration_version(self, request: Request) -> object:
+        """A follower has none: it queries the leader's catalog, which may have applied less than its own."""
+        return self._versions.catalog(request) if self._backends.reader.contact.leader == self._settings.node_name else None
 
     async def configuration(self, request: Request) -> HttpResponse:
         state = await self._catalog_client(request).get_autopilot()

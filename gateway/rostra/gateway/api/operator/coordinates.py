@@ -98,9 +98,10 @@ class CoordinateEndpoints(EndpointGroup):
         """One lock per datacenter, so that an unresponsive one does not delay queries for the others."""
 
     def routes(self) -> Sequence[Route]:
-        read = partial(Route, parameters=("dc", "segment", "index", "wait"), checks=(check_read_parameters, check_partition))
+        route = partial(Route, version=lambda _request: self._nodes.version())
+        read = partial(route, parameters=("dc", "segment", "index", "wait"), checks=(check_read_parameters, check_partition))
         return [
-            Route("GET", "/v1/coordinate/datacenters", "Lists the network coordinates of the servers of all datacenters.", self.datacenters,
+            route("GET", "/v1/coordinate/datacenters", "Lists the network coordinates of the servers of all datacenters.", self.datacenters,
                   NO_PERMISSIONS),
             read("GET", "/v1/coordinate/nodes", "Lists the network coordinates of the nodes.", self.nodes, (SEE_NODES,)),
             read("GET", "/v1/coordinate/node/{node}", "Shows the network coordinate of a node.", self.node,

@@ -97,7 +97,9 @@ class LinkEndpoints(EndpointGroup):
 
     async def add(self, request: Request) -> HttpResponse:
         body = decode_body(request.body or b"{}", AddLinkBody)
-        return self._json(request, _record(await self._client(request).add(body.invitation, body.name, body.servers)))
+        link = await self._client(request).add(body.invitation, body.name, body.servers)
+        self._backends.datacenters.count_change()
+        return self._json(request, _record(link))
 
     async def revoke(self, request: Request) -> HttpResponse:
         await self._client(request).revoke(request.tail)
@@ -105,6 +107,7 @@ class LinkEndpoints(EndpointGroup):
 
     async def remove(self, request: Request) -> HttpResponse:
         await self._client(request).remove(request.tail)
+        self._backends.datacenters.count_change()
         return self._json(request, True)
 
     def _client(self, request: Request) -> LinkClient:

@@ -2,7 +2,7 @@
 
 import asyncio
 import math
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from operator import itemgetter
 from typing import Final
 
@@ -16,7 +16,7 @@ from rostra.errors import RostraError
 from rostra.views.access.callers import Callers, current_caller
 
 CACHE_S: Final = 1.0
-"""How long the coordinates from the catalog are cached before they are requested again."""
+"""How long coordinates are cached before they are requested again."""
 RETRY_S: Final = 10.0
 """Delay before the next request after the catalog did not respond."""
 MAX_SCOPES: Final = 8
@@ -29,6 +29,8 @@ class _CatalogCoordinates:
     def __init__(self) -> None:
         self.coordinates: Mapping[str, Coordinate] = {}
         self.valid_until = 0.0
+        self.with_members: tuple[int, Mapping[str, Coordinate]] = 0, {}
+        """A version, and the coordinates of all nodes at that version."""
         self.is_new = True
         """No request has finished yet, so readers must wait for one."""
         self.refresh_lock = asyncio.Lock()
@@ -36,14 +38,29 @@ class _CatalogCoordinates:
 
 class NodeCoordinates:
     """The coordinates of this datacenter's nodes, by name. Coordinates of members come from gossip, which applies no access control. The
-    others come from the catalog, which returns only those that the request's token may read. Without ``callers``, access control is off."""
+    others come from the catalog, which returns only those that the request's token may read. Without ``callers``, access control is off.
+    ``members_version`` is that of ``Backends``."""
 
-    def __init__(self, gossip: GossipClient, catalog: CatalogClient, callers: Callers | None = None) -> None:
+    def __init__(
+        self, gossip: GossipClient, catalog: CatalogClient, callers: Callers | None = None, members_version: Callable[[], object] = tuple
+    ) -> None:
+        self._members_version = members_version
+        self._members_seen: object = None
+        self._version = 0
+        self._version_until = 0.0
         self._gossip = gossip
         self._catalog = catalog
         self._callers = callers
         self._cache: dict[str, _CatalogCoordinates] = {}
         """The catalog's coordinates, by scope."""
+
+    def version(self) -> int:
+        """Returns a number that changes with the members, with ``update``, and after ``CACHE_S``. Coordinates drift all the time, so they
+        are reused while it stays the same."""
+        now, members = asyncio.get_running_loop().time(), self._members_version()
+        if now >= self._version_until or members != self._members_seen:
+            self._version, self._version_until, self._members_seen = self._version + 1, now + CACHE_S, members
+        return self._version
 
     async def scope(self) -> str:
         """Returns an identifier for the set of nodes that the request's token may read. If only the catalog knows that set, each token is
@@ -57,18 +74,23 @@ class NodeCoordinates:
         if scope not in self._cache and len(self._cache) >= MAX_SCOPES:
             self._cache.clear()
         cached = self._cache.setdefault(scope, _CatalogCoordinates())
+        if cached.with_members[0] == (version := self.version()):
+            return cached.with_members[1]
         if cached.is_new or not cached.refresh_lock.locked():
             async with cached.refresh_lock:
                 await self._refresh(cached)
-        return {**cached.coordinates, **await self._gossip.list_coordinates(LAN)}
+        members = await self._gossip.list_coordinates(LAN)
+        cached.with_members = version, {**cached.coordinates, **members}
+        return cached.with_members[1]
 
     async def _refresh(self, cached: _CatalogCoordinates) -> None:
         clock = asyncio.get_running_loop().time
         if clock() < cached.valid_until:
             return
         try:
+            valid_until = self._version_until
             cached.coordinates = await self._catalog.list_node_coordinates(QUICK_TIMEOUT_S, stored_only=True)
-            cached.valid_until = clock() + CACHE_S
+            cached.valid_until = valid_until
         except RostraError:
             cached.valid_until = clock() + RETRY_S
         cached.is_new = False
@@ -77,6 +99,7 @@ class NodeCoordinates:
         """Writes a coordinate to the catalog. The next read here includes it."""
         await self._catalog.of(datacenter).update_coordinate(update)
         self._cache.clear()
+        self._version_until = 0.0
 
 
 class CoordinateIndex:

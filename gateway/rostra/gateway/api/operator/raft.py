@@ -50,12 +50,20 @@ class RaftOperator(EndpointGroup):
         route = partial(Route, rated=RateLimiting.OPERATOR)
         return [
             route("GET", "/v1/operator/raft/configuration", "Lists the servers of the Raft configuration.", self.configuration,
-                  OPERATOR_READ, ("dc", "stale"), checks=(check_read_parameters,)),
+                  OPERATOR_READ, ("dc", "stale"), checks=(check_read_parameters,), version=self._configuration_version),
             route("DELETE", "/v1/operator/raft/peer", "Removes a server from the Raft configuration.", self.remove_peer, OPERATOR_WRITE,
                   ("dc", "id", "address")),
             route("POST", "/v1/operator/raft/transfer-leader", "Transfers leadership to another server.", self.transfer_leader,
                   OPERATOR_WRITE, ("dc", "id"), responses=JSON_ONLY),
         ]  # fmt: skip
+
+    def _configuration_version(self, request: Request) -> object:
+        """The catalog's version shows that this server is as current as the leader. Its value matters only for the token's permissions, so
+        without access control a commit does not change the result."""
+        catalog, raft, callers = self._versions.catalog(request), self._versions.raft(request), self._backends.callers
+        if catalog is None or raft is None:
+            return None
+        return raft, catalog if callers is not None and callers.is_on else None
 
     async def configuration(self, request: Request) -> HttpResponse:
         found = await self._catalog_client(request).get_servers(from_leader=not is_set(request.parameters, "stale"))

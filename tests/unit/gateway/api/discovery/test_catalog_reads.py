@@ -5,6 +5,8 @@ import pytest
 from rostra.common.model.catalog import Check, HealthStatus, Node, Registration, Service
 from rostra.common.model.coordinates import Coordinate
 from rostra.errors import Unavailable
+from rostra.gateway.api.operator.node_coordinates import CACHE_S
+from tests.support.virtual_time import skip
 
 from ...conftest import World
 
@@ -146,6 +148,7 @@ async def test_near_orders_by_round_trip_and_leaves_the_order_without_coordinate
     assert names((await world.get("/v1/catalog/nodes?near=_agent")).json) == ["n1", "n2", "n3"]
     for name, position in (("n1", 0.0), ("n2", 0.9), ("n3", 0.1)):
         world.gossip.coordinates[name] = Coordinate(vector=(position, *[0.0] * 7))
+    await skip(CACHE_S)
     assert names((await world.get("/v1/catalog/nodes?near=_agent")).json) == ["n1", "n3", "n2"]
     assert names((await world.get("/v1/catalog/nodes?near=n2")).json) == ["n2", "n3", "n1"]
     assert names((await world.get("/v1/catalog/nodes?near=stranger")).json) == ["n1", "n2", "n3"]
