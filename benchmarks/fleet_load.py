@@ -125,12 +125,12 @@ class Resolver(asyncio.DatagramProtocol):
         resolver.transport = transport
         return resolver
 
-    async def exchange(self, name: str) -> bytes:
-        """Returns the response to a question for the addresses of the name, unchecked."""
+    async def exchange(self, name: str, record_type: int = 1) -> bytes:
+        """Returns the response to a question, unchecked. By default it asks for the addresses of the name."""
         self._number = (self._number + 1) % 65536
         labels = b"".join(bytes([len(label)]) + label for label in name.encode().split(b"."))
         self._response = asyncio.get_running_loop().create_future()
-        self.transport.sendto(struct.pack("!6H", self._number, 0x0100, 1, 0, 0, 0) + labels + b"\0\0\1\0\1")
+        self.transport.sendto(struct.pack("!6H", self._number, 0x0100, 1, 0, 0, 0) + labels + struct.pack("!B2H", 0, record_type, 1))
         async with asyncio.timeout(DNS_RETRY_S):
             return await self._response
 

@@ -2,7 +2,7 @@
 
 import ssl
 import subprocess
-from collections.abc import Generator
+from collections.abc import Generator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -26,13 +26,22 @@ class Node:
     def cpu_s(self) -> float:
         return sum(map(processor_s, self.processes))
 
+    def is_running(self) -> bool:
+        """Whether the main thread of a process runs or waits for a core. ``cpu_s`` lags behind a running thread by up to a tick."""
+        return any(
+            Path(f"/proc/{each.process.pid}/task/{each.process.pid}/stat").read_bytes().split()[2] == b"R" for each in self.processes
+        )
+
     def memory_mb(self) -> float:
         return sum(map(memory_mb, self.processes))
 
 
 @contextmanager
-def running_node(program: Program, layout: str, directory: Path, network: str) -> Generator[Node]:
-    """Consul has one process in each layout, and a client agent in place of the replica."""
+def running_node(
+    program: Program, layout: str, directory: Path, network: str, *, settings: Sequence[str] = (), token: str = "", client: bool = False
+) -> Generator[Node]:
+    """Consul has one process in each layout, and a client agent in place of the replica. With ``client``, a client agent serves the
+    requests in any layout. ``settings`` are further flags of each process, and ``token`` is for the requests that wait for the start."""
     server, edge = (f"{network}.{program.hosts + number}" for number in range(2))
     is_consul = program.name == "consul"
     with ExitStack() as stack:
@@ -41,17 +50,18 @@ def running_node(program: Program, layout: str, directory: Path, network: str) -
             flags = [f"-node={name}", f"-bind={host}", f"-client={host}", f"-data-dir={directory / name}", "-log-level=warn"]
             if layout == CONTAINERS and not is_consul:
                 flags += container_flags(directory, words[0], host)
-            command = [*program.command, *words, *flags, "-hcl=disable_update_check = true", f"-hcl={NO_CONNECTION_LIMIT}"]
+            command = [*program.command, *words, *flags, *settings, "-hcl=disable_update_check = true", f"-hcl={NO_CONNECTION_LIMIT}"]
             process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
             stack.callback(process.kill)
-            return Agent(name, host, PORTS, process)
+            return Agent(name, host, PORTS, process, token)
 
         processes = [
             start("server", server, *each.split(), "-server", "-bootstrap") for each in COMMANDS[ONE_PROCESS if is_consul else layout]
         ]
         eventually(lambda: is_registered(processes[-1]), START_S, f"{program.name} serves")
-        if layout == REPLICA:
-            words = [f"-retry-join={server}"] if is_consul else ["-roles=dns,gateway", f"-servers={server}"]
+        if client or layout == REPLICA:
+            words = [f"-retry-join={server}"] if client or is_consul else ["-roles=dns,gateway", f"-servers={server}"]
             processes.append(start("edge", edge, "agent", *words))
-            eventually(lambda: processes[-1].get("/v1/catalog/nodes"), START_S, f"the second process of {program.name} serves")
+            is_ready = is_registered if client else lambda agent: agent.get("/v1/catalog/nodes")
+            eventually(lambda: is_ready(processes[-1]), START_S, f"the second process of {program.name} serves")
         yield Node(processes, Listener(processes[-1].host, PORTS.http, 0, PORTS.dns, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)))

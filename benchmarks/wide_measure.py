@@ -1,0 +1,171 @@
+"""How the wide benchmark times a row: under a flood, and polled.
+
+A sample is the CPU time of all processes and threads of a system, from before the first request until it is quiet again, less what it
+uses at rest in that time. The systems take turns. A row's figure is the median of its samples.
+"""
+
+import asyncio
+import itertools
+import resource
+import statistics
+import time
+import zlib
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from fleet import turns
+from fleet_load import WrongResponse
+from wide_cases import Call, Case, Lacking, Side, all_of, note_ids, prepared
+from wide_data import Values
+
+FLOOD: Final = "flood"
+POLLED: Final = "polled"
+CONNECTIONS: Final = 4
+URLS: Final = 10
+"""The number of different requests of a row, if the catalog has enough records."""
+POLL_INTERVAL_S: Final = 2.0
+QUIET_STEP_S: Final = 0.002
+QUIET_SHARE: Final = 0.1
+"""Of a core."""
+QUIET_LIMIT_S: Final = 0.2
+IDLE_WINDOW_S: Final = 0.02
+IDLE_WINDOWS: Final = 50
+SAMPLE_LIMIT_S: Final = 60.0
+LACKING: Final = "not in this version"
+
+
+@dataclass(frozen=True)
+class Effort:
+    rounds: int
+    """The number of samples, after a warm-up."""
+    seconds: float
+    """The duration of a sample under a flood."""
+
+
+@dataclass
+class Figures:
+    """The samples of one row on one system."""
+
+    cpu_us: list[float] = field(default_factory=list)
+    response_bytes: int = 0
+    error: str = ""
+    elapsed_s: float = 0.0
+    """For each request, in the latest sample."""
+
+
+type Measured = dict[tuple[str, str], Figures]
+"""By the names of the row and the system."""
+
+
+async def measure_idle(sides: Sequence[Side]) -> None:
+    """Sets ``idle_share`` to the median of short windows. So it leaves out rare periodic work, as the median of a row's samples does."""
+    shares: list[list[float]] = [[] for _ in sides]
+    for _ in range(IDLE_WINDOWS):
+        began, before_s = time.perf_counter(), [side.node.cpu_s() for side in sides]
+        await asyncio.sleep(IDLE_WINDOW_S)
+        for side, own, used_s in zip(sides, shares, before_s, strict=True):
+            own.append((side.node.cpu_s() - used_s) / (time.perf_counter() - began))
+    for side, own in zip(sides, shares, strict=True):
+        side.idle_share = statistics.median(own)
+
+
+class Timer:
+    """Times rows on some systems in one mode."""
+
+    def __init__(self, sides: Sequence[Side], mode: str, effort: Effort) -> None:
+        self._sides = sides
+        self._alone = mode == POLLED
+        self._effort = effort
+        self.measured: Measured = defaultdict(Figures)
+
+    async def run(self, cases: Sequence[Case]) -> Measured:
+        """Reads come first, so that no write disturbs them."""
+        reads = [case for case in cases if case.is_repeatable]
+        if self._alone:
+            await self._poll(reads)
+        for case in [*(() if self._alone else reads), *(case for case in cases if not case.is_repeatable)]:
+            for number, which in turns(len(self._sides), 1 + self._effort.rounds):
+                await self._sample(case, self._sides[which], is_warm_up=number == 0)
+        return self.measured
+
+    async def _poll(self, cases: Sequence[Case]) -> None:
+        """Polls as many rows together as fit into the interval."""
+        waiting = list(cases)
+        while waiting:
+            batch, due = [], time.monotonic() + POLL_INTERVAL_S
+            while waiting and time.monotonic() < due:
+                batch.append(waiting.pop(0))
+                for side in self._sides:
+                    await self._sample(batch[-1], side, is_warm_up=True)
+            for _ in range(self._effort.rounds):
+                await asyncio.sleep(due - time.monotonic())
+                due = time.monotonic() + POLL_INTERVAL_S
+                for case, side in itertools.product(batch, self._sides):
+                    await self._sample(case, side, is_warm_up=False)
+
+    async def _sample(self, case: Case, side: Side, *, is_warm_up: bool) -> None:
+        if side.is_consul and (case.only_rostra or case.like):
+            return
+        figures = self.measured[case.name, side.name]
+        if figures.error:
+            return
+        try:
+            async with asyncio.timeout(SAMPLE_LIMIT_S):
+                cpu_us = await self._time(case, side, figures)
+        except (WrongResponse, OSError) as error:
+            figures.error = LACKING if isinstance(error, Lacking) else str(error) or type(error).__name__
+            figures.cpu_us.clear()
+        else:
+            figures.cpu_us += [] if is_warm_up else [cpu_us]
+
+    def _items(self, case: Case, side: Side, figures: Figures) -> list[Values]:
+        """Returns the values of each different request of a sample. Rows use different records, as far as there are enough."""
+        count = min(URLS, side.catalog.variety(case.variables)) if case.is_repeatable else CONNECTIONS * (1 if self._alone else 2)
+        first = zlib.crc32(case.name.encode())
+        return [side.catalog.values(first + number) for number in range(count)]
+
+    async def _time(self, case: Case, side: Side, figures: Figures) -> float:
+        items = self._items(case, side, figures)
+        sizes: list[int] = []
+
+        def calls(first: list[tuple[Call, Values]]) -> Iterator[tuple[Call, Values]]:
+            yield from first
+            for values in itertools.cycle(items if case.is_repeatable and not self._alone else ()):
+                if time.perf_counter() > began + self._effort.seconds:
+                    return
+                yield case.call(side, values, alone=False), values
+
+        async def send(connection: Any) -> None:
+            for call, values in requests:
+                response = await call(connection)
+                sizes.append(len(response))
+                if case.after:
+                    note_ids(response, values)
+
+        async with prepared(case, side, items), case.connect(side, 1 if self._alone else CONNECTIONS) as connections:
+            requests = calls([(case.call(side, values, alone=self._alone), values) for values in items])
+            before_s = await _quiet_cpu_s(side) + _commands_cpu_s()
+            began = time.perf_counter()
+            await all_of(map(send, connections))
+            used_s = await _quiet_cpu_s(side) + _commands_cpu_s() - before_s
+            idle_s = side.idle_share * (time.perf_counter() - began)
+        figures.response_bytes = round(statistics.mean(sizes))
+        return max(used_s - idle_s, used_s / 2) / len(sizes) * 1e6
+
+
+async def _quiet_cpu_s(side: Side) -> float:
+    """Waits for the work that follows a response, and returns the CPU time so far."""
+    end, used_s = time.monotonic() + QUIET_LIMIT_S, side.node.cpu_s()
+    while True:
+        await asyncio.sleep(QUIET_STEP_S)
+        before_s, used_s = used_s, side.node.cpu_s()
+        if (used_s - before_s < QUIET_SHARE * QUIET_STEP_S and not side.node.is_running()) or time.monotonic() > end:
+            return used_s
+
+
+def _commands_cpu_s() -> float:
+    """Returns the CPU time of the child processes that have exited."""
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
