@@ -59,13 +59,18 @@ class Control:
         self._authorize = authorize
         has_consensus = process.identity.server and process.wiring.reaches("consensus")
         self._consensus: Consensus | None = ConsensusClient(process.wiring.channel("consensus")) if has_consensus else None
+        self._described: tuple[object, str] = None, ""
+        """A loaded configuration, and its ``config_json``."""
         self._leave_task: asyncio.Task[None] | None = None
         self._is_committed_to_leave = False
         """Whether the leave has progressed so far that Raft can no longer refuse it."""
         self._stop_task: asyncio.Task[None] | None = None
 
     def config_json(self) -> str:
-        return as_debug_config(self._process.reloader.loaded)
+        loaded = self._process.reloader.loaded
+        if self._described[0] is not loaded:
+            self._described = loaded, as_debug_config(loaded)
+        return self._described[1]
 
     async def reload(self) -> tuple[Sequence[str], Sequence[str]]:
         """Reloads all processes of the node. If this one refuses the files, nothing changes anywhere."""

@@ -4,7 +4,9 @@ import asyncio
 import math
 import os
 import socket
+import struct
 import sys
+import zlib
 from contextlib import asynccontextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -12,9 +14,11 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from rostra.common import hints
-from rostra.common.hints import Hint, HintReader, Publishers
+from rostra.common.hints import CountReader, Hint, HintReader, Publishers
 from rostra.common.system import uptime_s
 from rostra.v1.processes_pb2 import NodeProcess
+from tests.support.virtual_time import skip
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs shared memory")
 
@@ -42,7 +46,7 @@ def listing(process_id):
 
 @asynccontextmanager
 async def owner(directory, publishers=None):
-    hint = Hint("consensus", directory, publishers or listing(FIRST))
+    hint = Hint("consensus", directory, publishers or listing(FIRST), "node")
     hint.publish(7, math.inf, "cluster")
     await hint.start()
     serving = asyncio.create_task(hint.run())
@@ -72,6 +76,59 @@ async def test_a_reader_gets_only_a_valid_number(directory):
         assert reader.mark("cluster") == (page, 9)
         page.memory[0] = 10
         assert reader.mark("cluster") is None, "a torn write"
+
+
+async def test_a_count_changes_with_its_subjects(directory):
+    reader = CountReader("consensus", directory, listing(FIRST), "node")
+    async with owner(directory) as hint:
+        await first_mark(reader)
+        for source in (reader, hint):
+            for subjects, expected in [((), [True, True, True]), (("web",), [False, True, False]), (("db", "web"), [False, True, True])]:
+                before = [source.mark(), source.mark("web"), source.mark("other", "db")]
+                hint.count_change(*subjects)
+                after = [source.mark(), source.mark("web"), source.mark("other", "db")]
+                assert [old != new for old, new in zip(before, after, strict=True)] == expected
+
+
+async def test_a_count_ends_after_three_seconds_unless_its_owner_runs(directory, monkeypatch):
+    now = uptime_s()
+    monkeypatch.setattr(hints, "uptime_s", lambda: now)
+    reader = CountReader("consensus", directory, listing(FIRST), "node")
+    async with owner(directory):
+        before = await first_mark(reader)
+        now += 2.9
+        assert reader.mark("cluster") == before
+        now += 0.2
+        assert reader.mark("cluster") is None
+        await skip(hints.RENEW_S + 0.01)
+        assert reader.mark("cluster") == before
+
+
+async def test_a_count_is_only_for_its_node_and_only_from_an_admitted_process(directory):
+    reader = CountReader("consensus", directory, listing(FIRST), "node")
+    async with owner(directory, publishers := listing(FIRST)) as hint:
+        await first_mark(reader)
+        publishers.update([listed(SECOND)])
+        assert reader.mark() is None
+        hint._node_id = "other"
+        publishers.update([listed(FIRST)])
+        assert reader.mark() is None
+
+
+async def test_the_page_of_version_0_12_has_a_read_index_but_no_count(directory, monkeypatch):
+    """Its count has no deadline, and ignores checks."""
+    value = struct.pack("=Qd", 7, math.inf)
+    page = struct.pack("=16sI", value, zlib.crc32(value + b"cluster")) + bytes(1)
+    write = os.write
+    monkeypatch.setattr(hints.Hint, "_publish_count", lambda _: None)
+    monkeypatch.setattr(hints.os, "write", lambda file, _: write(file, page))
+    async with owner(directory) as hint:
+        assert (await first_mark(HintReader("consensus", directory, listing(FIRST))))[1] == 7
+        reader = CountReader("consensus", directory, listing(FIRST), "cluster")
+        await until(reader._current_page)
+        assert reader.mark() is None
+        hint.publish(7, math.inf, "cluster")
+        assert hint._page[:20] == page[:20], "the layout that readers of 0.12 expect"
 
 
 async def test_the_same_number_of_a_successor_is_another_mark(directory):

@@ -33,6 +33,12 @@ VALUES = {
     "start-after": "=app/a",
     "limit": "=1",
     "wan": "=1",
+    "hash": "=none",
+    "format": "=text",
+    "segment": "=none",
+    **dict.fromkeys(("expanded", "global"), ""),
+    **dict.fromkeys(("name", "node", "service", "servicename", "authmethod"), "=web"),
+    **dict.fromkeys(("policy", "role"), "=00000000-0000-0000-0000-000000000001"),
 }
 FILTERS = {
     "/v1/catalog/services": "ServiceName",
@@ -41,6 +47,10 @@ FILTERS = {
     "/v1/health/service/{service}": "Service.ID",
     "/v1/agent/members": "Name",
     "/v1/agent/services": "Service",
+    "/v1/internal/ui/services": "Name",
+    "/v1/acl/tokens": "Description",
+    "/v1/acl/binding-rules": "Description",
+    **dict.fromkeys(("/v1/acl/policies", "/v1/acl/roles", "/v1/acl/auth-methods"), "Name"),
 }
 """A selector for the routes that have no ``Node``."""
 UNREACHED = {"one process": "key view", "separate": "request bytes"}
@@ -48,7 +58,7 @@ UNREACHED = {"one process": "key view", "separate": "request bytes"}
 
 @pytest.fixture(autouse=True)
 def one_second(monkeypatch):
-    """Cached responses end with their ``DateHeader``, which would hide an outdated one."""
+    """The cached responses of views end with their ``DateHeader``, which would hide an outdated one."""
     monkeypatch.setattr(DateHeader, "now", lambda _: b"one second")
 
 
@@ -98,7 +108,8 @@ def writes(rng, session, policy, token, backup):
         [(deregister, {"Node": "n2", "ServiceID": "db"})],
         [(deregister, {"Node": "other"})],
         [("/v1/coordinate/update", {"Node": "n2", "Coord": {"Vec": [0.1] * 8, "Error": 1, "Height": 0.1}})],
-        [("/v1/agent/service/register", {"Name": "web"})],
+        [("/v1/agent/service/register", {"Name": "web", "Check": {"TTL": "1h"}}), ("/v1/agent/check/pass/service:web",)],
+        [("/v1/acl/role", {"Name": "narrow"})],
         [("/v1/session/create", {})],
     ]
     rng.shuffle(unordered)
@@ -117,7 +128,7 @@ def writes(rng, session, policy, token, backup):
     ]
 
 
-def reads(rng, routes, session):
+def reads(rng, routes, session, policy, token):
     """Yields each route without parameters, with each one, and with random pairs. A parameter without a value here fails the test."""
     names = {
         "key": ["app/a", "app/b", "app/"],
@@ -125,6 +136,10 @@ def reads(rng, routes, session):
         "node": ["n2", "n1", "other", "none"],
         "state": ["any", "critical"],
         "session": [session],
+        "accessor": ["self", token],
+        "policy": [policy],
+        "name": ["narrow"],
+        **{name: [policy] for name in ("role", "rule")},
     }
     for route in routes:
         values = VALUES | {"filter": f"={FILTERS.get(route.path, 'Node')}!=db"}
@@ -132,7 +147,7 @@ def reads(rng, routes, session):
         for chosen in [
             (),
             *((name,) for name in route.parameters),
-            *((rng.choice(route.parameters), rng.choice(others)) for _ in range(3)),
+            *((rng.choice(route.parameters), rng.choice(others)) for _ in range(3 if others else 0)),
         ]:
             query = {name: name + values[name] for name in chosen}
             path = route.path.format_map({kind: rng.choice(each) for kind, each in names.items()})
@@ -152,7 +167,7 @@ class Comparison:
         self._synced = None
 
     def _version(self):
-        return self._node.parts["catalog"].driver.state.applied_index, self._node.parts["hint of gossip"].mark("")
+        return self._node.parts["catalog"].driver.state.applied_index, self._node.parts["hint of gossip"].mark()
 
     async def check(self, client, new, path, query, token, more):
         """Compares repeated reads with a consistent one of the same gateway, and with a gateway that is ``new`` since the write."""
@@ -186,7 +201,7 @@ async def test_each_path_responds_as_a_consistent_read_does(layout, is_whole, mo
         session, policy, token = await fill(client)
         backup = (await client.ask("/v1/snapshot")).body
         routes = [each for each in client.gateway.table.routes if each.read or each.version]  # any other route has only the task
-        asked, steps = list(reads(rng, routes, session)), writes(rng, session, policy, token, backup)
+        asked, steps = list(reads(rng, routes, session, policy, token)), writes(rng, session, policy, token, backup)
         if not is_whole:
             asked, steps = [each for each in asked if each[0] == "/v1/kv/app/a" or not each[1]], steps[:3]
         if layout == "separate":
@@ -206,7 +221,7 @@ async def test_each_path_responds_as_a_consistent_read_does(layout, is_whole, mo
 
 
 @pytest.mark.parametrize("layout", ["separate", pytest.param("one process", marks=pytest.mark.ci)])
-async def test_a_last_response_ends_with_its_source_its_permissions_and_its_second(layout, monkeypatch):
+async def test_a_last_response_ends_with_its_source_and_its_permissions(layout, monkeypatch):
     members, services = "/v1/agent/members", "/v1/agent/services"
     async with live_node(layout, monkeypatch) as node, node.new_gateway() as client:
 
@@ -224,13 +239,8 @@ async def test_a_last_response_ends_with_its_source_its_permissions_and_its_seco
         assert (await reused(members))[0]["Tags"]["new"] == "tag"
         assert await reused(members, token="") == []
 
-        before = node.parts["hint of local"].mark("")
+        before = node.parts["hint of local"].mark()
         await client.write(f"/v1/acl/policy/{policy}", method="DELETE")
         await node.hub.barrier(Consistency.CONSISTENT)
-        await until(lambda: node.parts["hint of local"].mark("") != before)
+        await until(lambda: node.parts["hint of local"].mark() != before)
         assert (await reused(members), await reused(services)) == ([], {})
-
-        assert await reused("/v1/status/leader")
-        monkeypatch.setattr(DateHeader, "now", lambda _: b"the next")
-        await client.ask("/v1/status/leader", NARROW)
-        assert node.path == "task"

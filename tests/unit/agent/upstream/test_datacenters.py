@@ -52,3 +52,18 @@ async def test_a_listed_datacenter_can_be_used_at_once_and_an_outdated_answer_hi
         catalogs.known = [OWN, NEW]
         assert await views.list() == ["dc1", "new"]
         assert (views.knows("far"), views.knows("new")) == (True, True)
+
+
+@in_virtual_time
+async def test_the_list_has_a_version_only_while_the_stream_determines_it() -> None:
+    async with running() as (views, _):
+        versions = []
+        for listed in ([OWN], [OWN, FAR], [OWN, FAR, Datacenter("linked", link_id="1")]):
+            views.update(listed)
+            versions.append(views.version())
+            views.update(listed)
+            assert views.version() == versions[-1]
+        assert len(set(filter(None, versions))) == 3
+        for unknown in ([], [OWN, FAR, NEW]):  # the order of two others depends on their distances
+            views.update(unknown)
+            assert views.version() is None

@@ -137,3 +137,15 @@ async def test_without_access_control_everybody_sees_everything() -> None:
     assert callers.cached_permissions("") is EVERYBODY
     assert (await callers.permissions("anything")).caller is EVERYBODY.caller
     assert EVERYBODY.scope_topics((NODES,)) == (NODES,)
+
+
+async def test_listeners_hear_of_permissions_that_only_the_down_policy_gives() -> None:
+    """A response that was built with them must not be reused once the server is back."""
+    catalog, heard = catalog_of(TOKENS), []
+    callers = Callers(catalog, "dc1", DownPolicy.ALLOW)
+    callers.listen(lambda: heard.append(True))
+    await callers.permissions("web")
+    assert not heard
+    catalog.upstream = ""
+    await callers.permissions("never seen")
+    assert heard
