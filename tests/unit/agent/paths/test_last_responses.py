@@ -211,7 +211,7 @@ async def test_a_commit_does_not_end_the_responses_that_it_cannot_change(layout,
 
 async def test_a_catalog_that_lags_or_is_silent_gives_no_version(monkeypatch):
     async with running("separate", monkeypatch) as site:
-        stream, targets = site.node.hub.stream, ("/v1/acl/token/self", "/v1/catalog/datacenters")
+        stream, targets = site.node.hub._watch_driver, ("/v1/acl/token/self", "/v1/catalog/datacenters")
         await site.cache(*targets)
         page, index = stream.read_hint()
         with monkeypatch.context() as patch:
