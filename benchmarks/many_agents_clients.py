@@ -168,7 +168,7 @@ class SimulatedAgent:
     @property
     def server(self) -> str:
         """The address of its server, or empty."""
-        return self._hub.stats()["views"]["upstream"]
+        return self._hub.health.stats()["views"]["upstream"]
 
     def has_heard(self, since_ms: int) -> bool:
         contact = self._hub.contact

@@ -82,7 +82,7 @@ class Agents:
             gossip = GossipClient(self.leader.channel)
             node = Node(host, host, id=str(uuid.uuid5(uuid.NAMESPACE_DNS, host)))
             self.leader.gossip.change(replace(member(host, id=node.id), address=host))
-            role = self.roles[host] = LocalRole(node, (), LocalSettings(), self.hub, self.hub, None, gossip, None, random.Random(1))
+            role = self.roles[host] = LocalRole(node, (), LocalSettings(), self.hub, self.hub.writer, None, gossip, None, random.Random(1))
             await role.start()
             self.tasks.append(asyncio.create_task(role._driver.run()))
         method = kind.title().replace("_", "")

@@ -112,5 +112,5 @@ class ClosedPorts:
 
 def lag_of_datacenters(hubs: Iterable[tuple[str, Hub]]) -> Lag | None:
     """Returns the longest lag among the views of other datacenters."""
-    lags = (Lag(lag.since, f"The datacenter is {name}. {lag.details}") for name, hub in hubs if (lag := hub.lag()) is not None)
+    lags = (Lag(lag.since, f"The datacenter is {name}. {lag.details}") for name, hub in hubs if (lag := hub.health.lag()) is not None)
     return min(lags, key=lambda lag: lag.since, default=None)

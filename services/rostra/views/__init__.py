@@ -10,10 +10,13 @@ In data flow order, from the catalog to a reader:
 ``subscriptions``  the topics on the Watch stream; each fills a ``view``
 ``one_shot_view``  the result of a read without a subscription, which replaces a view until the name is read again
 ``barriers``       many reads share one proof of freshness; ``applied_index`` waits until a log index is applied
-``reads``          finds the view for a read, and holds the reads that wait
+``reads``          finds the view for a read, and serves the reads that must wait
 ``outages``        fails those reads if no leader confirms the views
 ``access``         what each token may see and do
-``hub``            what the roles use, through the interfaces in ``reader``; with its ``limits`` and ``metrics``
+``writer``         sends a write, and waits until the views show it
+``sweeper``        releases the topics that are no longer read
+``health``         whether a server confirms the views
+``hub``            builds these parts, which the roles use through the interfaces in ``reader``; with its ``limits`` and ``metrics``
 ``link_hub``       the hub of a linked cluster
 ``preloader``      keeps the views of all nodes and services, for a server's separate DNS
 ``instances``      the instances of a service as gRPC responses, for watches and for stale or blocking reads

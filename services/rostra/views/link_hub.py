@@ -40,7 +40,8 @@ class LinkHub(Hub):
         self._name = datacenter
         self._closed = asyncio.Event()
         super().__init__(upstreams, identity, datacenter=datacenter, down_policy=DownPolicy.KEEP, **options)
-        self._watch_driver.on_open = self._follow_provider
+        self.stream.on_open = self._follow_provider
+        self.writer = _ReadOnly(datacenter)
 
     @property
     def is_closed(self) -> bool:
@@ -69,11 +70,8 @@ class LinkHub(Hub):
             topics = (await self.callers.permissions(TOKEN.get())).scope_topics(topics)
         return await super().read(topics, consistency, timeout_s=timeout_s)
 
-    async def write(self, command: Command, *, request_id: bytes = b"", timeout_s: float | None = None) -> int:
-        raise PermissionDenied(f"Permission denied: {self._name} is a link, which is read-only")
-
     def _make_callers(self, datacenter: str, down_policy: DownPolicy | None) -> Callers:
-        return LinkCallers(self._watch_driver.tokens, datacenter, self._own_hub)
+        return LinkCallers(self.stream.tokens, datacenter, self._own_hub)
 
     def _follow_provider(self, stream: WatchStream) -> None:
         self.callers.set_datacenter(stream.server.datacenter)
@@ -81,6 +79,19 @@ class LinkHub(Hub):
 
     async def _wait_until_closed(self) -> None:
         await self._closed.wait()
+
+
+class _ReadOnly:
+    """The ``Writer`` of a link."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+
+    async def write(self, command: Command, *, request_id: bytes = b"", timeout_s: float | None = None) -> int:
+        raise PermissionDenied(f"Permission denied: {self._name} is a link, which is read-only")
+
+    async def caught_up(self, index: int, *, timeout_s: float) -> bool:
+        return False  # no write of this cluster is in the provider's log
 
 
 class LinkCallers(Callers):

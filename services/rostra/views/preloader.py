@@ -72,7 +72,7 @@ class Preloader(Part):
                 self._loaded_names = None
                 for topic in tuple(self._pinned):
                     self._unpin(topic)
-            elif self._hub.is_connected and (permissions := self._permissions()) is not None:
+            elif self._hub.health.is_connected and (permissions := self._permissions()) is not None:
                 with suppress(RostraError):  # the pins stay, and the next round continues
                     await self._update(permissions)
                 self._has_had_round = True
@@ -98,7 +98,7 @@ class Preloader(Part):
     def _unpin_released(self, permissions: TokenPermissions) -> None:
         """Forgets the subscriptions that the hub has released. Unless the permissions have changed, the hub had no room for them."""
         now = asyncio.get_running_loop().time()
-        for released in [each for each in self._pinned.values() if not (each.loaded or self._hub.is_subscribed(each))]:
+        for released in [each for each in self._pinned.values() if not (each.loaded or self._hub.views.is_subscribed(each))]:
             self._unpin(released.topic)
             self._retry_at[released.topic] = now + RETRY_S
         if permissions is not self._loaded_for or (self._retry_at and now >= next(iter(self._retry_at.values()))):
@@ -122,12 +122,12 @@ class Preloader(Part):
         for start in range(0, len(missing), BATCH_SIZE):
             batch = [topic for topic in missing[start : start + BATCH_SIZE] if self._pin(topic)]
             with suppress(Busy):
-                await self._hub.read(batch, Consistency.STALE, timeout_s=self._hub.hold_s)
+                await self._hub.read(batch, Consistency.STALE, timeout_s=self._hub.stream.barriers.hold_s)
 
     def _pin(self, topic: Topic) -> bool:
         """Subscribes to the topic and pins it. Returns False if the hub has refused the topic recently."""
         try:
-            subscription = self._hub.subscription(topic)
+            subscription = self._hub.views.subscription(topic)
         except Busy:
             self._retry_at[topic] = asyncio.get_running_loop().time() + RETRY_S
             return False

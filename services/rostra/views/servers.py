@@ -33,9 +33,10 @@ from rostra.errors import (
 from rostra.views.failover.connection import Connection
 from rostra.views.failover.core import Reason
 from rostra.views.failover.upstreams import Upstream, Upstreams
-from rostra.views.hub import CATCH_UP_S, Hub
+from rostra.views.hub import Hub
 from rostra.views.metrics import count_request
 from rostra.views.streams.writes import NOT_APPLIED
+from rostra.views.writer import CATCH_UP_S
 
 MAY_BE_APPLIED: Final = "the request was sent, but no result arrived in time; it may or may not have been applied"
 OUTAGE_HOLD_S: Final = 0.5
@@ -56,26 +57,26 @@ class Servers(ServerChoice):
 
     @property
     def _read_hold_s(self) -> float:
-        return min(self.hold_s, self._views.hold_s)
+        return min(self.hold_s, self._views.stream.barriers.hold_s)
 
     def is_known(self) -> bool:
         """Whether the hub is connected to a catalog."""
-        return self._views.connection is not None
+        return self._views.failover.connection is not None
 
     async def connection(self) -> Connection:
         """Waits for a catalog, as every read does, because an agent that has just started has none yet."""
         self._views.mark_used()
         hold_s = self._read_hold_s
-        return self._views.connection or await self._connected(hold_s, asyncio.get_running_loop().time() + hold_s)
+        return self._views.failover.connection or await self._connected(hold_s, asyncio.get_running_loop().time() + hold_s)
 
     async def _connected(self, hold_s: float, deadline: float) -> Connection:
-        if not self._views.has_outage_exceeded(hold_s):
+        if not self._views.stream.has_outage_exceeded(hold_s):
             # A request with a longer hold time than that of reads outlasts an outage, as a stale read does.
             consistency = Consistency.STALE if hold_s > self._read_hold_s else Consistency.DEFAULT
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout_at(deadline):
-                    return await self._views.outages.enforce(consistency, self._views.connected())
-        raise self._views.no_leader_error()
+                    return await self._views.outages.enforce(consistency, self._views.failover.connected())
+        raise self._views.stream.no_leader_error()
 
     async def call_with_retries[T](self, attempt: Attempt[T], repeat: RetryPolicy) -> T:
         """Calls ``attempt`` until a catalog responds, for up to ``hold_s``. Meanwhile the hub fails over if its catalog stops."""
@@ -93,12 +94,12 @@ class Servers(ServerChoice):
             return await self._try_each_server(attempt)
         clock = asyncio.get_running_loop().time
         hold_s = self._read_hold_s if repeat is RetryPolicy.FREELY else self.hold_s
-        is_read_in_outage = repeat is RetryPolicy.FREELY and self._views.has_outage_exceeded(hold_s)
+        is_read_in_outage = repeat is RetryPolicy.FREELY and self._views.stream.has_outage_exceeded(hold_s)
         deadline = clock() + (OUTAGE_HOLD_S if is_read_in_outage else hold_s)
         back_off, may_be_applied = None, False
         try:
             while True:
-                connection = self._views.connection or await self._connected(hold_s, deadline)
+                connection = self._views.failover.connection or await self._connected(hold_s, deadline)
                 try:
                     response = attempt(connection.upstream.channel, deadline - clock())
                     if repeat is RetryPolicy.NEVER:  # it cannot be repeated, so it waits unless the server falls silent
@@ -118,7 +119,7 @@ class Servers(ServerChoice):
                         may_be_applied |= repeat is RetryPolicy.WITH_ID
                     if isinstance(error, NoLeader):
                         await self._wait_for_leader(deadline)
-                    if self._views.has_outage_exceeded(hold_s):
+                    if self._views.stream.has_outage_exceeded(hold_s):
                         raise
                     back_off = back_off or BackOff(self._rng)
                     await asyncio.sleep(min(back_off.next_delay_s(), deadline - clock()))
@@ -134,19 +135,19 @@ class Servers(ServerChoice):
 
     async def catch_up(self, index: int) -> None:
         """Waits briefly until the views of this process show the write with this log index."""
-        await self._views.caught_up(index, timeout_s=CATCH_UP_S)
+        await self._views.writer.caught_up(index, timeout_s=CATCH_UP_S)
 
     async def _try_each_server[T](self, attempt: Attempt[T]) -> T:
         """Tries each server once, until one responds. The hub's current catalog comes first, even if gossip no longer lists it. If it falls
         silent, the request moves on to the others."""
-        catalogs = sorted(self._catalogs.candidates(), key=lambda each: each.address != self._views.upstream)
-        if (current := self._views.connection) is not None and all(each.address != current.upstream.address for each in catalogs):
+        catalogs = sorted(self._catalogs.candidates(), key=lambda each: each.address != self._views.stream.upstream)
+        if (current := self._views.failover.connection) is not None and all(each.address != current.upstream.address for each in catalogs):
             catalogs.insert(0, current.upstream)
         if self._views.home is not None:  # this process runs on a server, and a firewall may block all but the catalog in use
             catalogs = [self._views.home.in_use.upstream]
-        if catalogs and not (catalogs := [each for each in catalogs if not self._views.is_too_old(each)]):
-            raise self._views.no_leader_error()
-        connection = self._views.connection if len(catalogs) > 1 else None
+        if catalogs and not (catalogs := [each for each in catalogs if each.address not in self._views.failover.too_old]):
+            raise self._views.stream.no_leader_error()
+        connection = self._views.failover.connection if len(catalogs) > 1 else None
 
         def call(catalog: Upstream) -> Awaitable[T]:
             response = attempt(catalog.channel, self.hold_s)

@@ -140,7 +140,7 @@ class _Agent:
 
     @property
     def is_settled(self) -> bool:
-        is_moving_by_choice = self._hub.upstream and self._hub._failover_driver.failover.reason is Reason.CHOICE
+        is_moving_by_choice = self._hub.stream.upstream and self._hub.failover.failover.reason is Reason.CHOICE
         return self.home is not None and self.home.server.is_well and bool(self.home.is_open or is_moving_by_choice)
 
     async def run(self, within_s: float) -> None:
@@ -170,7 +170,7 @@ class _Agent:
         IS_BACKGROUND.set(True)
         while True:
             await asyncio.sleep(self._rng.expovariate(1 / RARE_WRITE_S))
-            self._fleet.start(self._fleet.measure("write", lambda: self._hub.write(Deregistration(self.name, "job"))))
+            self._fleet.start(self._fleet.measure("write", lambda: self._hub.writer.write(Deregistration(self.name, "job"))))
 
     def _moved(self, call: Call) -> None:
         if call.is_open:

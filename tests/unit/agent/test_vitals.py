@@ -47,7 +47,7 @@ def test_open_ports_are_checked_rarely_and_closed_ones_each_time():
 def test_the_datacenter_with_the_oldest_views_is_named():
     class Views:
         def __init__(self, lag):
-            self.lag = lambda: lag
+            self.health, self.lag = self, lambda: lag
 
     assert lag_of_datacenters([("east", Views(None))]) is None
     found = lag_of_datacenters([("east", Views(None)), ("west", Views(Lag(9))), ("north", Views(Lag(5, "Why.")))])

@@ -2,6 +2,7 @@
 
 import random
 from collections.abc import Sequence
+from types import SimpleNamespace
 
 from msgspec.structs import replace
 
@@ -34,6 +35,8 @@ class CatalogHub(SmallHub):
         self.catalog = Catalog()
         self.channel = InProcessChannel(self.catalog.handlers, verify=True)
         self.connection = Connection(Upstream(self.upstream, self.channel))
+        self.failover = self
+        self.stream = SimpleNamespace(upstream=self.upstream, barriers=self, has_outage_exceeded=self.has_outage_exceeded)
         self.servers = Servers(FixedUpstreams([self.connection.upstream]), self, HOLD_S, random.Random(1))
         self.catalog.start(self.channel, hold_s=HOLD_S, identity=replace(IDENTITY, datacenter=datacenter))
         super().__init__()

@@ -52,6 +52,7 @@ class SmallHub:
     def __init__(self) -> None:
         self.leader = True
         self.hold_s = math.inf
+        self.writer = self
         self.outages = OutageRule(lambda: self.leader, lambda: self.barrier(Consistency.DEFAULT))
         self.failure: RostraError | None = None
         self.hold_barriers = False

@@ -59,7 +59,7 @@ class World:
         if self.upstreams:
             for names in (NODES, SERVICES):
                 self.hold(hub, names)
-            await until(lambda: hub.ready and hub.contact.known_leader and hub.peek((NODES, SERVICES)) is not None)
+            await until(lambda: hub.stream.ready and hub.contact.known_leader and hub.peek((NODES, SERVICES)) is not None)
         return hub
 
     def hold(self, hub: Hub, topic: Topic) -> None:

@@ -1,4 +1,4 @@
-"""The part of a hub that ``Servers`` needs. A test moves it to another catalog."""
+"""The part of a hub that ``Servers`` needs, in one object. A test moves it to another catalog."""
 
 import asyncio
 import math
@@ -19,6 +19,8 @@ class Views:
     def __init__(self) -> None:
         self.upstream = "first"
         self.home = None
+        self.stream = self.failover = self.barriers = self
+        self.too_old = ()
         self.hold_s = math.inf
         self.outages = OutageRule(lambda: True, lambda: self.barrier(Consistency.DEFAULT))
         self.upstreams: Sequence[Upstream] = ()
@@ -43,9 +45,6 @@ class Views:
         pass
 
     def has_outage_exceeded(self, hold_s: float) -> bool:
-        return False
-
-    def is_too_old(self, upstream: Upstream) -> bool:
         return False
 
     def no_leader_error(self) -> RostraError:

@@ -17,7 +17,7 @@ async def test_a_catalog_that_is_dead_is_no_missing_leader(world: World) -> None
     catalog = await world.add_catalog()
     hub = await world.add_hub()
     catalog.die()
-    await until(lambda: not hub.upstream)
+    await until(lambda: not hub.stream.upstream)
     with pytest.raises(NoLeader, match=r"^rpc error getting client: no catalog answers this agent: "):
         await hub.read([WEB], Consistency.DEFAULT, timeout_s=0.05)
 

@@ -30,7 +30,7 @@ DEFAULT, STALE = Consistency.DEFAULT, Consistency.STALE
 
 async def settled(hub: Hub) -> None:
     """On a stream, every topic live."""
-    await until(lambda: hub.stats()["views"]["topics"] == hub.stats()["views"]["live_topics"])
+    await until(lambda: hub.health.stats()["views"]["topics"] == hub.health.stats()["views"]["live_topics"])
 
 
 @pytest.mark.ci
@@ -118,7 +118,7 @@ async def test_a_barrier_of_the_old_stream_does_not_vouch_for_the_new_one(world:
     catalog = world.serving()
     catalog.die()
     await until(lambda: not catalog.watched)
-    await until(lambda: hub.stats()["views"]["upstream"] not in ("", catalog.name))
+    await until(lambda: hub.health.stats()["views"]["upstream"] not in ("", catalog.name))
     await settled(hub)
     assert hub.peek([NODES], barrier) is None
 
@@ -180,13 +180,13 @@ async def test_a_write_that_a_hanging_catalog_took_is_done_by_another_and_once(w
     await world.add_catalog()
     await world.add_catalog()
     hub = await world.add_hub(hold_s=60.0, limits=HubLimits(election_s=60.0))
-    await hub.write(Deregistration("none"))
+    await hub.writer.write(Deregistration("none"))
     first, second = world.serving(), world.other()
     first.silent = True
     for gate in (first.barrier_gate, first.write_gate):
         gate.clear()
     async with asyncio.timeout(LONG_BEFORE_S):
-        await hub.write(Deregistration("n1", "web"))
+        await hub.writer.write(Deregistration("n1", "web"))
     assert second.watched
     assert len(second.request_ids) == 1
 
@@ -205,7 +205,7 @@ async def test_a_catalog_that_says_it_still_searches_for_a_leader_keeps_those_wh
     first.barrier_gate.set()
     await read
     assert first.watched
-    assert hub.stats()["views"]["reconnects"] == "0"
+    assert hub.health.stats()["views"]["reconnects"] == "0"
 
 
 @pytest.mark.ci
@@ -256,7 +256,7 @@ async def test_a_new_cluster_replaces_the_views_whatever_their_index(world: Worl
 async def test_a_hub_that_is_stopped_at_the_moment_its_stream_breaks_does_stop(world: World, turns: int) -> None:
     catalog = await world.add_catalog()
     hub = await world.add_hub()
-    await hub.write(Deregistration("n1", "web"))
+    await hub.writer.write(Deregistration("n1", "web"))
     catalog.break_streams()
     for _ in range(turns):
         await asyncio.sleep(0)
@@ -299,7 +299,7 @@ async def test_a_hub_moves_to_a_catalog_that_came_with_its_views_resumed_and_its
     world.cluster.register("n1", "web")
     async with hub_on(world) as hub:
         view = await subscribed(hub, WEB)
-        await hub.write(Deregistration("none"))
+        await hub.writer.write(Deregistration("none"))
         for _ in range(6):  # it may stay where it is; that is what shares are
             await world.add_catalog()
         await until(lambda: not first.watched)
@@ -307,8 +307,8 @@ async def test_a_hub_moves_to_a_catalog_that_came_with_its_views_resumed_and_its
         assert (await hub.read([WEB], DEFAULT)).views[0] is view
         assert view.index == index
         assert all(catalog.snapshots == 0 for catalog in world.catalogs[1:]), "resumed"
-        await until(lambda: hub.stats()["views"]["upstream"] != "")
-        await hub.write(Deregistration("none"))
+        await until(lambda: hub.health.stats()["views"]["upstream"] != "")
+        await hub.writer.write(Deregistration("none"))
 
 
 @pytest.mark.ci
@@ -409,5 +409,5 @@ async def test_a_preferred_server_that_was_tried_during_an_election_stays_usable
     await asyncio.sleep(2.0)
     first.die()
     await hub.read([NODES], DEFAULT)
-    assert hub.upstream == others[0].name
+    assert hub.stream.upstream == others[0].name
     await world.close()

@@ -10,7 +10,7 @@ from .two_catalogs import _real_pace, running  # noqa: F401 (a fixture)
 
 
 def lag_s(hub):
-    return 0.0 if (lag := hub.lag()) is None else asyncio.get_running_loop().time() - lag.since
+    return 0.0 if (lag := hub.health.lag()) is None else asyncio.get_running_loop().time() - lag.since
 
 
 @pytest.mark.ci

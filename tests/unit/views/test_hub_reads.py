@@ -69,7 +69,7 @@ async def test_stale_reads_are_refused_while_nothing_ever_came(world: World) -> 
     hub = await world.add_hub()
     with pytest.raises(NotReady):
         await hub.read([NODES], STALE, timeout_s=0.05)
-    assert not hub.ready
+    assert not hub.stream.ready
 
 
 @pytest.mark.parametrize("world", ["in-process"], indirect=True)
@@ -193,7 +193,7 @@ async def test_random_names_are_one_shot_reads_and_leave_no_subscription(world: 
         readings = await asyncio.gather(*(hub.read([service_topic(f"{consistency}-{number}")], consistency) for number in range(10)))
         assert [len(reading.views[0]) for reading in readings] == [0] * 10
     assert [request.once for request in catalog.subscribes[2:]] == [True] * 30
-    assert hub.stats()["views"]["topics"] == "2"
+    assert hub.health.stats()["views"]["topics"] == "2"
 
 
 async def test_an_unknown_node_id_is_answered_from_the_list_and_not_subscribed(world: World) -> None:
@@ -349,7 +349,7 @@ async def test_topics_are_bounded_and_the_least_recently_used_gives_way(world: W
     for name in ("a", "b", "c", "a", "b", "c"):
         assert len(await subscribed(hub, service_topic(name))) == 1
     await until(lambda: len(catalog.unsubscribes) == 4)
-    assert hub.stats()["views"]["topics"] == "4"
+    assert hub.health.stats()["views"]["topics"] == "4"
 
 
 async def test_topics_that_are_waited_on_do_not_give_way_and_take_no_slot(world: World) -> None:

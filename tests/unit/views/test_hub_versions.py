@@ -61,23 +61,23 @@ async def test_every_request_fails_with_both_versions_and_the_cause_is_logged_on
             lambda: hub.read([NODES], Consistency.STALE),
             lambda: hub.read([WEB], Consistency.STALE),
             lambda: hub.read([WEB], Consistency.DEFAULT),
-            lambda: hub.write(REGISTRATION),
+            lambda: hub.writer.write(REGISTRATION),
             lambda: hub.callers.permissions("secret"),
             lambda: servers.call_with_retries(channel_used, RetryPolicy.FREELY),
             lambda: servers.call_with_retries(channel_used, RetryPolicy.AT_EACH_SERVER),
         ):
             with pytest.raises(Unavailable, match=BOTH_VERSIONS):
                 await request()
-        assert (world.catalogs[0].subscribes, world.catalogs[0].writes_begun, hub.ready) == ([], 0, False)
+        assert (world.catalogs[0].subscribes, world.catalogs[0].writes_begun, hub.stream.ready) == ([], 0, False)
         assert warnings(caplog) == [f"the catalog of node n1 runs a rostra {BOTH_VERSIONS} 0.12 or later"]
 
 
 @in_virtual_time
 async def test_a_catalog_of_0_12_is_found_among_older_ones() -> None:
     async with running((0, 11), (0, 7), (0, 12), (0, 11)) as (world, hub, _):
-        await hub.write(REGISTRATION)
+        await hub.writer.write(REGISTRATION)
         assert len((await hub.read([WEB], Consistency.DEFAULT)).views[0]) == 2
-        assert hub.upstream == world.catalogs[2].name
+        assert hub.stream.upstream == world.catalogs[2].name
 
 
 @in_virtual_time
@@ -86,6 +86,6 @@ async def test_a_refused_catalog_is_used_after_its_upgrade() -> None:
         with pytest.raises(Unavailable, match=BOTH_VERSIONS):
             await hub.read([WEB], Consistency.DEFAULT)
         world.catalogs[0].release = None
-        await hub.connected()
+        await hub.failover.connected()
         assert len((await hub.read([WEB], Consistency.STALE)).views[0]) == 1
         assert await servers.call_with_retries(channel_used, RetryPolicy.AT_EACH_SERVER) is world.upstreams[0].channel

@@ -61,7 +61,7 @@ async def test_a_hub_remembers_why_a_server_refused_but_releases_the_call(tmp_pa
         try:
             await until(lambda: catalog.streams > 1)
             await until(is_released)
-            assert "still starting" in str(hub._watch_driver.failover_driver.error())
+            assert "still starting" in str(hub.stream.failover_driver.error())
         finally:
             running.cancel()
             await asyncio.wait([running])

@@ -41,11 +41,11 @@ async def running(hold_s: float = 600.0) -> AsyncGenerator[tuple[World, Hub]]:
 
 async def seconds_to_leave(world: World, hub: Hub) -> float:
     """Pauses the hub's server for one read."""
-    paused = next(each for each in world.catalogs if each.name == hub.upstream)
+    paused = next(each for each in world.catalogs if each.name == hub.stream.upstream)
     paused.silent, began = True, asyncio.get_running_loop().time()
     paused.barrier_gate.clear()
     await hub.read([WEB], Consistency.DEFAULT)
-    assert hub.upstream != paused.name
+    assert hub.stream.upstream != paused.name
     paused.silent = False
     paused.barrier_gate.set()
     return asyncio.get_running_loop().time() - began
@@ -70,7 +70,7 @@ async def test_a_hub_stops_moving_between_overloaded_servers(lag_s: float, monke
             catalog.lag_s = lag_s
         for _ in range(5):
             await hub.read([WEB], Consistency.DEFAULT)
-        assert int(hub.stats()["views"]["reconnects"]) <= 3
+        assert int(hub.health.stats()["views"]["reconnects"]) <= 3
 
 
 @in_virtual_time

@@ -52,7 +52,7 @@ class WaitingCalls:
         has_leader = contact.known_leader and not contact.barrier_problem
         self._leaderless_s = 0.0 if contact.known_leader or not self._readers else self._leaderless_s + CHECK_INTERVAL_S
         for reader in self._readers:
-            reader.check(has_leader=has_leader, is_partitioned=self._leaderless_s >= self.hub.hold_s)
+            reader.check(has_leader=has_leader, is_partitioned=self._leaderless_s >= self.hub.stream.barriers.hold_s)
 
 
 class CallReader(ABC):
@@ -99,7 +99,7 @@ class CallReader(ABC):
         # These permissions are never invalidated: access control was off, or the down policy allowed the call. They apply until access
         # control is on and a server is connected.
         if self._permissions is EVERYBODY:
-            return not (self._hub.callers.is_on and self._hub.upstream)
+            return not (self._hub.callers.is_on and self._hub.stream.upstream)
         return self._permissions.is_current
 
     async def _read(self, *, subscribes: bool) -> Reading:

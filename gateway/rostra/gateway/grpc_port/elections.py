@@ -101,7 +101,7 @@ class HubElectionAccess:
             await self._refresh()
         except PermissionDenied:
             with suppress(RostraError):  # for the audit log of the servers; a lock without a session is never applied
-                await self._hub.write(KeyOperation(KeyVerb.LOCK, self._key))
+                await self._hub.writer.write(KeyOperation(KeyVerb.LOCK, self._key))
             raise
         return await self._create(session)
 
@@ -114,7 +114,7 @@ class HubElectionAccess:
         await self._sessions.destroy(session_id)
 
     async def write(self, operation: KeyOperation) -> None:
-        await self._hub.write(operation)
+        await self._hub.writer.write(operation)
         await self._refresh()
 
     async def wait_for_change(self, known: KeyValue | None, session: Session) -> None:

@@ -44,11 +44,13 @@ class HubReader(CallReader):
         end = clock() + wait_s(options)
         reading = await self._read(subscribes=options.wait_index > 0)
         if options.wait_index > max(1, reading.views[0].index):
-            if self._hub.is_former_index(options.wait_index):
+            if self._hub.stream.subscriptions.history.is_former(options.wait_index):
                 return self._state(reading)
             if self._consistency is Consistency.STALE:  # the view may only lag
                 with suppress(RostraError):
-                    await self._hub.read(self._topics, Consistency.DEFAULT, timeout_s=min(wait_s(options), self._hub.hold_s))
+                    await self._hub.read(
+                        self._topics, Consistency.DEFAULT, timeout_s=min(wait_s(options), self._hub.stream.barriers.hold_s)
+                    )
                 reading = await self._read(subscribes=True)
         index, history = min(options.wait_index, max(1, reading.views[0].index)), reading.views[0].history
 

@@ -49,7 +49,7 @@ class KeyFeeds:
     def join(self, hub: Hub, view: View, watcher: object) -> KeyFeed:
         """Returns the feed of a view that was just read."""
         if view not in self._feeds:
-            self._feeds[view] = KeyFeed(self, hub, hub.subscription(view.topic))
+            self._feeds[view] = KeyFeed(self, hub, hub.views.subscription(view.topic))
         self._feeds[view].watchers.add(watcher)
         return self._feeds[view]
 
@@ -220,7 +220,8 @@ class KeyFeed:
     def _restart(self) -> None:
         # The *visible set* identifies which keys the token may read. A position is valid only for the same set.
         visible_set = self._subscription.visible_set if self.view.topic.kind is TopicKind.KEYS else ""
-        self.scope = f"{self._hub.cluster_id}/{visible_set}" if visible_set else self._hub.cluster_id
+        cluster_id = self._hub.stream.subscriptions.cluster_id
+        self.scope = f"{cluster_id}/{visible_set}" if visible_set else cluster_id
         self.history = self.view.history
         self._loads: int = self.view.snapshot_number
         self._lost_index = -1

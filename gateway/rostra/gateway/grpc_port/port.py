@@ -155,7 +155,11 @@ def _forwarded(backends: GrpcBackends, settings: GrpcSettings) -> tuple[Handlers
 def _is_ready(backends: GrpcBackends, own_catalog_ready: Callable[[], bool | Awaitable[bool]]) -> bool | Awaitable[bool]:
     """Returns the health of a service that another server can provide. After a failover to another server, the health of this server's own
     catalog does not count."""
-    return backends.servers.is_known() and backends.hub.has_reached_own_catalog if backends.hub.is_on_fallback else own_catalog_ready()
+    return (
+        backends.servers.is_known() and backends.hub.health.has_reached_own_catalog
+        if backends.hub.health.is_on_fallback
+        else own_catalog_ready()
+    )
 
 
 def _with_client_address(forwarded: Handlers) -> Handlers:

@@ -157,5 +157,5 @@ def _suppress_view_errors(hub: Hub) -> Generator[None]:
     except Busy, ViewLate:
         pass
     except NotReady:
-        if hub.ready and not hub.upstream:
-            raise hub.no_leader_error() from None
+        if hub.stream.ready and not hub.stream.upstream:
+            raise hub.stream.no_leader_error() from None

@@ -118,7 +118,7 @@ def build_http(
     local_hint = colocated.local.hint if colocated.local else process.hint_of("local")
     backends = Backends(
         reader=hub,
-        writer=hub,
+        writer=hub.writer,
         datacenters=views.datacenters,
         agent=AgentClient(
             local, HOLD_S if replica is None else call_limit_s(settings.server.rpc_hold_timeout_s), is_replica=replica is not None
@@ -128,8 +128,8 @@ def build_http(
         dns=DnsClient(wiring.in_process),
         dns_lookups=NodeLookups(control.node, colocated.dns) if colocated.dns else None,
         raft=raft,
-        leader_version=lambda: raft.known_leader() or hub.read_hint(),
-        read_hint=hub.read_hint,
+        leader_version=lambda: raft.known_leader() or hub.stream.read_hint(),
+        read_hint=hub.stream.read_hint,
         catalog=CatalogClient(servers),
         keys=KeyValueClient(servers, in_process=in_process_reads, in_process_lists=in_process_lists),
         lists=TopicListClient(servers, translates_wan=settings.addresses.translate_wan, in_process=in_process_lists),
@@ -152,7 +152,7 @@ def build_http(
         callers=hub.callers,
         tokens=process.tokens,
         replica=replica,
-        unreachable_reason=lambda: "" if hub.upstream else str(hub.no_leader_error()),
+        unreachable_reason=lambda: "" if hub.stream.upstream else str(hub.stream.no_leader_error()),
         authorize=views.authorizer.authorize,
         default_token=lambda: process.tokens.for_requests if process.tokens is not None else "",
     )

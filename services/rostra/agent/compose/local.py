@@ -57,14 +57,14 @@ def build(process: ProcessContext, members: GossipClient, views: Views, control:
         own=[consul_service(settings.ports.server)] if process.identity.server else [],
         settings=_settings(process, list(_build_sources(process, views, reader))),
         reader=reader,
-        writer=hub,
+        writer=hub.writer,
         agent=control,
         gossip=members,
         servers=MaintenanceClient(views.servers),
         rng=process.rng,
         tokens=process.tokens,
         callers=hub.callers,
-        population=hub.population,
+        population=views.upstreams.population,
         has_left=lambda: control.is_leaving,
         on_service_change=count_change,
         before_sync=partial(wait_until_writable, process, hub) if process.identity.server else None,
@@ -106,7 +106,7 @@ async def _wait_for_own_turn(process: ProcessContext, own: OwnProcess, views: Vi
     """Blocks while the node's entries in the catalog may belong to another local process."""
     if "local" in own.stores:
         await wait_for_successor(own.stores["local"])
-    await wait_while_replaced(process.wiring.channel("gossip"), own.describe(), own.stores, lambda: views.hub.is_on_fallback)
+    await wait_while_replaced(process.wiring.channel("gossip"), own.describe(), own.stores, lambda: views.hub.health.is_on_fallback)
 
 
 def _claim_generation(own: OwnProcess) -> None:
@@ -148,4 +148,4 @@ def _build_sources(process: ProcessContext, views: Views, reader: Reader) -> Ite
             node=identity.name, group=external.group, allow=external.allow, token=token_or_default(external.token), own_token=external.token
         )
         limited = LimitedReader(hub, hub.callers, TOKEN.get)  # its token applies even if this agent has no acl block
-        yield ExternalDriver(runner, state, limited, hub, ConsoleClient(views.servers), process.rng)
+        yield ExternalDriver(runner, state, limited, hub.writer, ConsoleClient(views.servers), process.rng)

@@ -43,7 +43,7 @@ def build(process: ProcessContext, members: GossipClient, catalog: Service[Catal
     settings, identity, hold_s = process.settings, process.identity, process.settings.server.rpc_hold_timeout_s
     discovered: ServersByGossip | None = None
     if settings.roles.catalog_by_gossip and catalog is None:
-        discovered = _discover_servers(process, members, lambda: hub.connection is not None and hub.contact.known_leader)
+        discovered = _discover_servers(process, members, lambda: hub.failover.connection is not None and hub.contact.known_leader)
     own_first = _with_fallbacks(process, members)
     upstreams: Upstreams = discovered or own_first or process.wiring.catalogs()
     label = "gateway" if process.wiring.is_here("gateway") else "dns" if process.wiring.is_here("dns") else "local"
@@ -68,14 +68,14 @@ def build(process: ProcessContext, members: GossipClient, catalog: Service[Catal
         lambda name: make_hub(datacenter=name, translate=translate, expects_tokens=hub.callers.is_on),
         lambda name: LinkHub(hub, upstreams, identity, datacenter=name, translate=translate, **shared),
     )
-    hub.follow_datacenters(datacenters.update)
+    hub.stream.on_datacenters = datacenters.update
     if (tokens := process.tokens) is not None:
         hub.callers.set_recovery(tokens.recovery, identity.name)
         tokens.listen(lambda: hub.callers.set_recovery(tokens.recovery, identity.name))
     return Views(
         # A process with only the local role needs other datacenters only for watches, which start that part on demand.
         parts=tuple(filter(None, (discovered, own_first, _HubRunner(hub), datacenters if label != "local" else None))),
-        measures={"stale_views": hub.lag, "stale_remote_views": lambda: lag_of_datacenters(datacenters.in_use())},
+        measures={"stale_views": hub.health.lag, "stale_remote_views": lambda: lag_of_datacenters(datacenters.in_use())},
         hub=hub,
         datacenters=datacenters,
         upstreams=upstreams,
@@ -132,11 +132,11 @@ class _HubRunner(Part):
 
     @property
     def ready(self) -> bool:
-        return self._hub.ready
+        return self._hub.stream.ready
 
     async def run(self) -> None:
         await self._hub.run()
         raise RostraError("the catalog cache stopped unexpectedly")
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
-        return self._hub.stats()
+        return self._hub.health.stats()

@@ -85,7 +85,7 @@ class MissingFlags(Part):
         else:
             del self._unreached[role]
             return
-        if role == "catalog" and self._hub is not None and self._hub.has_reached_own_catalog:  # reached at another of its addresses
+        if role == "catalog" and self._hub is not None and self._hub.health.has_reached_own_catalog:  # reached at another of its addresses
             del self._unreached[role]
         elif f"upstreams.{role}" not in process.reloader.loaded.given and process.path is not None:
             processes = self._node.listed()

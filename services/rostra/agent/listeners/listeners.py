@@ -157,7 +157,7 @@ def _disconnection(control: Control, hub: Hub | None, engine: Engine | None) -> 
         return "this node is leaving the cluster"
     if hub is not None:
         hub.mark_used()  # an idle hub gets few heartbeats, and would notice a partition late
-        return "" if hub.is_connected else "no contact with a server that has a leader"
+        return "" if hub.health.is_connected else "no contact with a server that has a leader"
     return "no cluster leader" if engine is not None and not engine.leadership.leader_address else ""
 
 

@@ -52,7 +52,7 @@ class Readiness(Part):
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._explain_wait(), name="why the replica waits")
             while True:
-                connection = await self._hub.connected()
+                connection = await self._hub.failover.connected()
                 self._check_datacenter(connection)
                 self._has_server = True
                 with contextlib.suppress(Unavailable):  # the views have left this server
@@ -90,7 +90,7 @@ class Readiness(Part):
             return ""
         if self._servers.awaits_restore:
             return AWAITS_RESTORE
-        if self._hub.connection is None or not self._hub.contact.caught_up:
-            return str(self._hub.no_leader_error())
+        if self._hub.failover.connection is None or not self._hub.contact.caught_up:
+            return str(self._hub.stream.no_leader_error())
         token = "; dns requires a valid ACL token" if self._hub.callers.is_on and "dns" in waiting else ""
         return self._servers.unusable_reason or f"waiting for {', '.join(waiting)}{token}"

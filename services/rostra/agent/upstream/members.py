@@ -210,7 +210,7 @@ class RaftByConsensus(RaftSource):
         self._fallback = fallback
 
     async def leader(self) -> Leader:
-        if not self._views.is_on_fallback:
+        if not self._views.health.is_on_fallback:
             with suppress(RostraError):
                 leadership = (await self._consensus.get_status(QUICK_TIMEOUT_S)).leadership
                 return Leader(leadership.leader, leadership.leader_address)
@@ -219,12 +219,12 @@ class RaftByConsensus(RaftSource):
     async def peers(self) -> Sequence[str]:
         try:
             configuration = await (
-                self._consensus.get_configuration(QUICK_TIMEOUT_S) if self._views.is_on_fallback else self._held.get_configuration()
+                self._consensus.get_configuration(QUICK_TIMEOUT_S) if self._views.health.is_on_fallback else self._held.get_configuration()
             )
-            if configuration.members or not self._views.is_on_fallback:
+            if configuration.members or not self._views.health.is_on_fallback:
                 return sorted(member.address for member in configuration.members)
         except RostraError:
-            if not self._views.is_on_fallback:
+            if not self._views.health.is_on_fallback:
                 raise
         return await self._fallback.peers()
 
@@ -249,4 +249,4 @@ class RaftInProcess(RaftSource):
 def _reported_leader(views: Hub) -> Leader:
     """Returns the leader from the last heartbeat of a server, unless that heartbeat is outdated."""
     contact = views.contact
-    return Leader(contact.leader, contact.leader_address) if contact.known_leader or views.is_connected else Leader()
+    return Leader(contact.leader, contact.leader_address) if contact.known_leader or views.health.is_connected else Leader()

@@ -49,6 +49,7 @@ from rostra.common.role_clients.messages import (
 )
 from rostra.common.role_clients.streams import GROUP_MESSAGES
 from rostra.common.role_clients.token_messages import TokenStates
+from rostra.common.rpc.hello import version_note
 from rostra.common.telemetry.clock_check import CLIENT_GRACE_S, ClockCheck
 from rostra.errors import NoLeader, NotReady, NotServed, PermissionDenied, Resync, RostraError
 from rostra.views import metrics
@@ -102,6 +103,8 @@ class WatchDriver:
         """Briefly delays the next barrier for clients that were just served, because they often send their next request immediately."""
         self.upstream = ""
         self.applied = AppliedIndex()
+        self.last_write_index = 0
+        """The highest log index of any write made by this process."""
         self.ready = False
         """Whether a server has reported its freshness, so that stale reads get a response."""
         self.fresh_until = math.inf
@@ -128,7 +131,7 @@ class WatchDriver:
         self.on_open: Callable[[WatchStream], None] = lambda stream: None
         """Called before a stream is used."""
         self.on_datacenters: Callable[[Sequence[Datacenter]], None] = lambda datacenters: None
-        """Called at each report."""
+        """Called at each report, with the datacenters that the server knows. The list is the same object until it changes."""
         self.check_cluster: Callable[[Upstream, str], None] = lambda upstream, cluster_id: None
         """Raises if a stream to this cluster must not be used. Called when the stream opens, and at each report."""
         self._contact = Contact()
@@ -316,6 +319,10 @@ class WatchDriver:
         if not self._contact.known_leader:
             return NoLeader()
         return NotServed("the leader did not respond in time")
+
+    def not_ready_error(self) -> NotReady:
+        """Returns the error for a stale read of data that this process does not have."""
+        return NotReady(f"no catalog has answered yet{version_note(self.no_leader_error())}")
 
     async def run(self) -> None:
         """Keeps a stream open until cancelled. Then all waiting requests fail."""

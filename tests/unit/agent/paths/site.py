@@ -145,7 +145,7 @@ class Site:
             process.wiring.catalogs = lambda: FixedUpstreams([Upstream("server", tap)])
             agent = Agent(process, None, tap)
         async with running(agent.hub):
-            await until(lambda: agent.hub.ready)
+            await until(lambda: agent.hub.stream.ready)
             for secret in SECRETS.values():
                 await agent.hub.callers.permissions(secret)
             tap.way()

@@ -230,7 +230,7 @@ async def test_a_resignation_outlasts_a_rate_limit(tmp_path, monkeypatch):
     async with client_at(tmp_path) as client:
         one, two = await client.elect(), await client.elect()
         with monkeypatch.context() as patch:
-            patch.setattr(client.agent.hub, "write", refuse)
+            patch.setattr(client.agent.hub.writer, "write", refuse)
             await one.call.done_writing()
             await asyncio.sleep(3)
         await asyncio.sleep(1)

@@ -193,7 +193,7 @@ async def test_a_write_waits_for_a_long_hold_time_although_reads_have_failed(tmp
     async with running(tmp_path, monkeypatch, agent_kind, "60s") as (site, port):
         fault(site, port)
         assert (await port.agent.get("/v1/catalog/nodes", WHO)).status == 500
-        write = asyncio.create_task(port.agent.hub.write(KeyOperation(KeyVerb.SET, b"late")))
+        write = asyncio.create_task(port.agent.hub.writer.write(KeyOperation(KeyVerb.SET, b"late")))
         await asyncio.sleep(30)
         heal(site, port)
         assert await write == site.log.last_index

@@ -92,7 +92,7 @@ async def test_first_watched_and_repeated_reads(tmp_path, agent_kind, seed, who)
                 site.model.change(ask)
                 changed = await watching
                 assert changed == (site.model.rows(ask, who), site.model.index), ask
-                assert int(agent.hub.stats()["views"]["live_topics"]) > 0, ask
+                assert int(agent.hub.health.stats()["views"]["live_topics"]) > 0, ask
 
                 assert await http(agent, ask, who) == changed, ask
                 agent.tap.way()
@@ -110,7 +110,7 @@ async def test_a_client_without_room_for_views(tmp_path, who):
                 found = await http(agent, ask, who, index=1)
                 assert_right(site, ask, who, found)
                 assert "exchange" in agent.tap.seen, ask
-                assert agent.hub.stats()["views"]["live_topics"] == "0", ask
+                assert agent.hub.health.stats()["views"]["live_topics"] == "0", ask
             assert found == await http(roomy, ask, who), ask
             async with site.agent("tight") as agent:
                 watching = asyncio.create_task(http(agent, ask, who, index=found[1]))

@@ -61,7 +61,7 @@ async def test_after_the_log_was_put_back_the_first_read_is_of_the_new_one_even_
         in_process_world.consensus.log[-1].time_ns += later_ns
     in_process_world.consensus.down = False
     assert await names(hub) == ["kept", *new]
-    assert not hub.is_visible(in_process_world.consensus.last_index + 1), "a write must wait for the views again"
+    assert not hub.writer.is_visible(in_process_world.consensus.last_index + 1), "a write must wait for the views again"
     assert sorted(each.name for each in caplog.records if "was put back" in each.msg) == ["rostra.catalog", "rostra.views"]
 
 
@@ -83,7 +83,7 @@ async def test_after_an_ordinary_restart_of_consensus_catalog_and_views_go_on(in
 async def test_a_catalog_without_its_consensus_says_so(in_process_world: World, hub: Hub) -> None:
     await lose_consensus(in_process_world)
     expected = "rpc error getting client: the catalog cannot reach the consensus role of its server"
-    await in_process_world.until(lambda: str(hub.no_leader_error()) == expected)
+    await in_process_world.until(lambda: str(hub.stream.no_leader_error()) == expected)
     with pytest.raises(NoLeader, match=expected):
         await in_process_world.role.reads.wait_until_fresh(Consistency.DEFAULT, 0.01)
     with pytest.raises(NoLeader, match=expected):
@@ -106,7 +106,7 @@ async def test_a_follower_says_that_it_catches_up_or_that_its_disk_is_full(in_pr
         await pending_for(0.15, in_process_world.role.reads.wait_until_fresh(Consistency.DEFAULT))
     in_process_world.consensus.stats["disk_full"] = "true"
     hub.barrier(Consistency.DEFAULT)
-    await in_process_world.until(lambda: str(hub.no_leader_error()) == "rpc error getting client: the server's disk is full")
+    await in_process_world.until(lambda: str(hub.stream.no_leader_error()) == "rpc error getting client: the server's disk is full")
 
 
 @pytest.mark.ci

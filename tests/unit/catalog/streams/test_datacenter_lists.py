@@ -80,6 +80,6 @@ async def test_a_server_without_a_wan_pool_lists_its_own_datacenter_with_the_hel
 async def test_a_hub_passes_the_list_on() -> None:
     async with catalogs() as both, agent_at(both, "client") as agent:
         names: set[str] = set()
-        agent.hub.follow_datacenters(lambda known: names.update(each.name for each in known or ()))
+        agent.hub.stream.on_datacenters = lambda known: names.update(each.name for each in known or ())
         agent.server.role.stream_servicer.report_to_all()
         await until(lambda: names == {"east", "west"})

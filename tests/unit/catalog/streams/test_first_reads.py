@@ -121,7 +121,7 @@ async def test_in_an_outage_a_name_that_was_asked_once_is_answered_for_every_typ
         else:
             agent.upstreams = []
             agent.server.role.stream_servicer.close_watches(NotReady("gone"))
-            await until(lambda: not agent.hub.upstream)
+            await until(lambda: not agent.hub.stream.upstream)
         asked = [agent.dns("web.service", "SRV"), agent.dns("web.service", max_stale_s=0.4), agent.dns("db.service")]
         async with asyncio.timeout(2.6):
             assert [result_of(await each) for each in asked] == [("NOERROR", "1 1 0 a.node.east.consul."), ("SERVFAIL",), ("SERVFAIL",)]

@@ -33,7 +33,7 @@ async def cut(agent, server=None):
     """Returns the servers that the agent had."""
     upstreams, agent.upstreams = agent.upstreams, []
     (server or agent.server).role.stream_servicer.close_watches(NotReady("gone"))
-    await until(lambda: not agent.hub.upstream)
+    await until(lambda: not agent.hub.stream.upstream)
     return upstreams
 
 

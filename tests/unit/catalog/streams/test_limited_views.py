@@ -87,7 +87,7 @@ async def test_an_unknown_token_is_refused_and_leaves_nothing_behind(hub: Hub) -
     for _ in range(3):
         with pytest.raises(PermissionDenied, match=r"^ACL not found$"):
             await hub.callers.permissions("no such token")
-    assert hub.stats()["views"]["tokens"] == "0"
+    assert hub.health.stats()["views"]["tokens"] == "0"
 
 
 async def test_a_change_of_the_permissions_changes_the_views(hub: Hub, world: World) -> None:
@@ -109,9 +109,9 @@ async def test_a_change_of_the_permissions_changes_the_views(hub: Hub, world: Wo
 async def test_a_write_needs_the_permission_of_its_token(hub: Hub) -> None:
     write: Registration = registered("n1", "web")
     with acting_for(WEB):
-        await hub.write(write)
+        await hub.writer.write(write)
         with pytest.raises(PermissionDenied, match=r'service:write.*"db"'):
-            await hub.write(registered("n1", "db"))
+            await hub.writer.write(registered("n1", "db"))
     for secret in ("", "no such token"):
         with acting_for(secret), pytest.raises(PermissionDenied):
-            await hub.write(write)
+            await hub.writer.write(write)

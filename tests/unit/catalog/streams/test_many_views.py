@@ -105,10 +105,11 @@ async def test_a_topic_that_is_sent_again_holds_up_only_its_own_readers(
     next_part = publisher.Snapshot.next_part
     monkeypatch.setattr(publisher.Snapshot, "next_part", lambda self: publisher.EncodedPart(self.index, b"", more=True))
     monkeypatch.setattr(publisher, "MAX_DELTA_BYTES", 10)
-    monkeypatch.setattr("rostra.views.hub.CATCH_UP_S", 600.0)
+    monkeypatch.setattr("rostra.views.reads.current_views.CATCH_UP_S", 600.0)
+    monkeypatch.setattr("rostra.views.writer.CATCH_UP_S", 600.0)
     monkeypatch.setattr(table, "UNREAD_S", 600.0)
-    index = await hub.write(op("set", b"t/big", LARGE))
-    assert hub.is_visible(index)
+    index = await hub.writer.write(op("set", b"t/big", LARGE))
+    assert hub.writer.is_visible(index)
     assert keys(await read(hub, WEB)) == ["n1\0web"]
     assert "t/big" not in view
     assert hub.peek((tree,)) is None, "a stale read would miss the write of this process"
@@ -137,7 +138,7 @@ async def test_a_large_service_arrives_although_its_first_reader_gives_up(
             if STILL_RECEIVING in str(caught.value):
                 break
     assert STILL_RECEIVING in str(caught.value)
-    await until(lambda: hub.stats()["views"]["live_topics"] == "1")
+    await until(lambda: hub.health.stats()["views"]["live_topics"] == "1")
     assert keys(await read(hub, WEB)) == ["n1\0web"]
 
 
@@ -149,7 +150,7 @@ async def test_a_topic_that_nobody_reads_stops_flowing(leader: World, add_hub: A
         await read(hub, topic)
     watching = watch(hub, watched, 10**6)
     for value in range(4):
-        await hub.write(op("set", b"t/big", LARGE + bytes([value])))
+        await hub.writer.write(op("set", b"t/big", LARGE + bytes([value])))
     feeds = [leader.role.driver.publications.open(topic) for topic in (unread, watched)]
     await until(lambda: [feed.watched for feed in feeds] == [False, True])
     await stop(watching)
@@ -216,8 +217,8 @@ async def test_discovery_does_not_wait_behind_many_watches(leader: World, add_hu
     watches = [watch(hub, topic, 10**6) for topic in topics]
     await asyncio.sleep(0)
     assert keys(await read(hub, WEB)) == ["n1\0web"]
-    assert int(hub.stats()["views"]["live_topics"]) < len(topics) / 2
-    await until(lambda: int(hub.stats()["views"]["live_topics"]) > len(topics))
+    assert int(hub.health.stats()["views"]["live_topics"]) < len(topics) / 2
+    await until(lambda: int(hub.health.stats()["views"]["live_topics"]) > len(topics))
     await asyncio.gather(*map(stop, watches))
 
 
@@ -272,12 +273,12 @@ async def test_a_barrier_and_discovery_pass_a_batch_of_keys_at_the_server(leader
 async def test_watchers_that_were_woken_together_find_their_views_again(leader: World, add_hub: AddHub) -> None:
     hub, topics = add_hub(leader, limits=HubLimits(max_topics=8)), [key_topic(b"%d" % number) for number in range(40)]
     watches = [watch(hub, topic, 10**6) for topic in topics]
-    await until(lambda: hub.stats()["views"]["live_topics"] == "40")
+    await until(lambda: hub.health.stats()["views"]["live_topics"] == "40")
     await asyncio.gather(*map(stop, watches))
     hub._subscriptions.sweep(0.0)
-    assert hub.stats()["views"]["topics"] == "40"
+    assert hub.health.stats()["views"]["topics"] == "40"
     hub._subscriptions.sweep(0.0)
-    assert int(hub.stats()["views"]["topics"]) < 40
+    assert int(hub.health.stats()["views"]["topics"]) < 40
 
 
 @pytest.mark.ci
@@ -285,7 +286,7 @@ async def test_long_names_count_as_bytes_of_views(leader: World, add_hub: AddHub
     hub = add_hub(leader, limits=HubLimits(view_bytes=100_000))
     for number in range(20):
         await read(hub, key_topic(b"%d" % number + b"x" * 10_000))
-    assert 0 < int(hub.stats()["views"]["topics"]) <= 5
+    assert 0 < int(hub.health.stats()["views"]["topics"]) <= 5
 
 
 @pytest.mark.ci
@@ -293,4 +294,4 @@ async def test_texts_that_are_too_long_for_a_token_do_not_end_the_stream(guarded
     hub = add_hub(guarded, down_policy=DownPolicy.KEEP)
     await read(hub, NODES)
     found = await asyncio.gather(*(hub.callers.permissions(f"{number}{'x' * 60_000}") for number in range(200)), return_exceptions=True)
-    assert ({str(each) for each in found}, hub.stats()["views"]["reconnects"]) == ({"ACL not found"}, "0")
+    assert ({str(each) for each in found}, hub.health.stats()["views"]["reconnects"]) == ({"ACL not found"}, "0")

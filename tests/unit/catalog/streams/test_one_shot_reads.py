@@ -73,8 +73,8 @@ class Bench:
         """Takes the server away, some time ago."""
         self.upstreams = []
         self.world.role.stream_servicer.close_watches(NotReady("gone"))
-        await until(lambda: not self.hub.upstream)
-        self.hub._failover_driver.lost_at -= 10
+        await until(lambda: not self.hub.stream.upstream)
+        self.hub.failover.lost_at -= 10
 
 
 def nodes_in(reading: Reading) -> list[str]:

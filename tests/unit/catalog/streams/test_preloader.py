@@ -72,7 +72,7 @@ async def test_only_unknown_names_go_to_the_catalog():
 @contextmanager
 def late_deltas(client, delay_s):
     """Delays each message of the catalog."""
-    stream = client.hub._watch_driver._stream
+    stream = client.hub.stream._stream
     receive = stream.receive
 
     async def receive_late():
@@ -180,7 +180,7 @@ async def test_a_burst_of_registrations_costs_few_passes_and_rest_none(monkeypat
         monkeypatch.setattr(client.preloader, "_choose", lambda view: passes.append(len(view)) or choose(view))
         for number in range(15):
             await client.write(instance(f"s{number}"))
-        assert client.hub._activity.is_idle, "preloading is no request"
+        assert client.hub.stream.activity.is_idle, "preloading is no request"
         await asyncio.sleep(10)
         assert (len(passes) <= 3, passes[-1]) == (True, 17)
 

@@ -10,7 +10,7 @@ from rostra.common.model.keys import Transaction
 from rostra.common.model.topics import NODES
 from rostra.common.role_clients.catalog_stream import WatchStream
 from rostra.common.role_clients.messages import WatchEvent
-from rostra.views import hub as hub_module
+from rostra.views import writer as writer_module
 from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.hub import Hub
 from rostra.views.limits import HubLimits
@@ -53,7 +53,7 @@ def events(monkeypatch: pytest.MonkeyPatch) -> Events:
 @pytest.fixture
 async def hub(world: World, events: Events, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Hub]:
     """No timer ends the wait of a write for the views, or sends a barrier."""
-    monkeypatch.setattr(hub_module, "WATCH_MESSAGE_WAIT_S", 600.0)
+    monkeypatch.setattr(writer_module, "WATCH_MESSAGE_WAIT_S", 600.0)
     hub = Hub(FixedUpstreams([Upstream("catalog", world.channel)]), IDENTITY, limits=HubLimits(timeout_s=600.0))
     task = asyncio.create_task(hub.run())
     await hub.read([NODES], Consistency.DEFAULT)
@@ -65,16 +65,16 @@ async def hub(world: World, events: Events, monkeypatch: pytest.MonkeyPatch) -> 
 async def test_a_lone_write_takes_no_message_but_itself_and_its_result(world: World, hub: Hub, events: Events) -> None:
     for number in range(5):
         async with asyncio.timeout(60):
-            index = await hub.write(Transaction((op("set", b"key%d" % number),)))
-        assert hub.is_visible(index)
+            index = await hub.writer.write(Transaction((op("set", b"key%d" % number),)))
+        assert hub.writer.is_visible(index)
         assert hub._subscriptions.history.position == world.role.driver.state.position, "the next server must have the write too"
     assert not events.seen
 
 
 async def test_a_result_that_overtakes_the_change_waits_for_it(world: World, hub: Hub, events: Events) -> None:
     events.flows.clear()
-    write = asyncio.create_task(hub.write(registration("a")))
-    await world.until(lambda: write.done() or len(hub._watch_driver.applied) > 0)
+    write = asyncio.create_task(hub.writer.write(registration("a")))
+    await world.until(lambda: write.done() or len(hub.stream.applied) > 0)
     assert not write.done()
     events.flows.set()
     async with asyncio.timeout(60):

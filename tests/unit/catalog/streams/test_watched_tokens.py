@@ -72,11 +72,11 @@ async def states(watch: WatchStream) -> list[TokenStates]:
 @pytest.mark.ci
 async def test_tokens_share_their_permissions_and_are_no_topics(world: World, hub: Hub) -> None:
     tokens = await members(world, 5)
-    topics = hub.stats()["views"]["topics"]
+    topics = hub.health.stats()["views"]["topics"]
     found = await permissions_of(hub, tokens)
     assert [permissions.caller.accessor_id for permissions in found] == [each.accessor_id for each in tokens]
     assert len({permissions.caller.permissions for permissions in found}) == 1
-    assert hub.stats()["views"]["topics"] == topics
+    assert hub.health.stats()["views"]["topics"] == topics
 
 
 @pytest.mark.ci
@@ -116,7 +116,7 @@ async def test_a_new_stream_ends_only_the_permissions_that_changed_meanwhile(wor
         await hub.callers.permissions(tokens[0].secret_id)
     assert not (await hub.callers.permissions(tokens[1].secret_id)).caller.allows(Resource.KEY, Level.READ)
     assert found[2].is_current
-    assert hub.stats()["views"]["tokens"] == "2"
+    assert hub.health.stats()["views"]["tokens"] == "2"
 
 
 async def test_a_token_with_a_long_policy_is_found(world: World, hub: Hub) -> None:

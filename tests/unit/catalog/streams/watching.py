@@ -22,7 +22,7 @@ def record_requests(agent, monkeypatch):
     sent, write = [], WatchStream.write
 
     def record(stream, message):
-        if stream is agent.hub._watch_driver._stream:
+        if stream is agent.hub.stream._stream:
             sent.extend(each.WhichOneof("content") for each in message.batch.requests or [message])
         return write(stream, message)
 

@@ -114,7 +114,7 @@ class World:
 
     async def settled(self) -> None:
         """Until the node is in its own catalog and the views show it."""
-        await until(lambda: self.local_role.ready and self.hub.ready)
+        await until(lambda: self.local_role.ready and self.hub.stream.ready)
 
 
 @pytest.fixture(params=["socket", "in-process"])

@@ -20,7 +20,7 @@ def put(key: str, value: str = "") -> KeyOperation:
 @pytest.mark.ci
 async def test_each_write_is_applied_once_whichever_way_it_takes(world: World) -> None:
     """Writes bound to a term are mixed with others, so their batches take the stream."""
-    await world.hub.write(put("first"))
+    await world.hub.writer.write(put("first"))
     writes, core = world.catalog_role.writes, world.consensus_role.consensus.core
     indexes = await asyncio.gather(*(writes.write(put("mixed", str(each)), only_in_term=core.term * (each % 3 == 0)) for each in range(90)))
     entries = core.log.slice(core.log.first_index, core.log.last_index + 1)  # with those of the node's own background writes
@@ -34,15 +34,15 @@ async def test_each_write_is_applied_once_whichever_way_it_takes(world: World) -
 
 
 async def test_a_refusal_reaches_the_writer(world: World) -> None:
-    await world.hub.write(put("a"))
+    await world.hub.writer.write(put("a"))
     with pytest.raises(Conflict):
-        await world.hub.write(KeyOperation(KeyVerb.CAS, b"a", b"", index=0))
+        await world.hub.writer.write(KeyOperation(KeyVerb.CAS, b"a", b"", index=0))
 
 
 async def test_views_show_a_write_when_it_is_answered(world: World) -> None:
     topic = Topic(TopicKind.SERVICE, "web")
     for number in range(20):
-        await world.hub.write(Registration(Node(f"other{number}", "127.0.0.9"), service=Service("web", "web")))
+        await world.hub.writer.write(Registration(Node(f"other{number}", "127.0.0.9"), service=Service("web", "web")))
         assert len((await world.hub.read([topic], Consistency.STALE)).views[0]) == number + 1
 
 

@@ -158,9 +158,9 @@ async def test_a_large_list_gets_a_view_only_when_it_is_read_again(roomy, monkey
     monkeypatch.setattr(topic_lists, "SMALL_TOPIC_ENTRIES", 20)
     await roomy.get("nodes/")
     first = await roomy.get("health_state/any")
-    assert roomy.hub.stats()["views"]["topics"] == "1"
+    assert roomy.hub.health.stats()["views"]["topics"] == "1"
     assert await roomy.get("health_state/any") == first
-    assert roomy.hub.stats()["views"]["topics"] == "3"  # the checks, and the services as their signal
+    assert roomy.hub.health.stats()["views"]["topics"] == "3"  # the checks, and the services as their signal
 
 
 @pytest.mark.ci
@@ -173,7 +173,7 @@ async def test_the_first_read_at_a_server_needs_no_view(on_server, monkeypatch, 
     monkeypatch.setattr(Selector, "pages", lambda *arguments: selected.append(arguments) or select(*arguments))
     monkeypatch.setattr(large, "LARGE_THRESHOLD", 5)
     first = await on_server.get(path, query)
-    assert on_server.hub.stats()["views"]["topics"] == "0"
+    assert on_server.hub.health.stats()["views"]["topics"] == "0"
     assert len(selected) == 1
     assert await on_server.get(path, query) == first
     assert len(selected) == 1
@@ -207,7 +207,7 @@ async def test_no_read_of_a_very_large_list_waits_for_its_view(catalog, on_serve
         first = await on_server.get(path, "", secret)
         await on_server.get(path, "node-meta=zone:1", secret)
         assert await on_server.get(path, "", secret) == first
-        assert on_server.hub.stats()["views"]["topics"] == "0"
+        assert on_server.hub.health.stats()["views"]["topics"] == "0"
         for _ in range(view_warmup.READS_PER_VIEW):
             assert await on_server.get(path, "", secret) == first
     may_load.set()
@@ -276,7 +276,7 @@ async def test_a_moved_instance_wakes_the_list_of_all_checks(catalog, roomy, tig
 async def test_a_filter_on_many_services_subscribes_to_none_of_them(roomy, monkeypatch, limit):
     monkeypatch.setattr(endpoints, limit, 5)
     assert (await roomy.get("services/", "filter=Node==n4")).body == b'{"db4":["all","t0"],"web":["all","t0"]}'
-    assert roomy.hub.stats()["views"]["topics"] == "1"
+    assert roomy.hub.health.stats()["views"]["topics"] == "1"
 
 
 @pytest.mark.ci

@@ -43,7 +43,7 @@ async def running(down_policy: DownPolicy | None = None) -> AsyncGenerator[tuple
     task = asyncio.create_task(hub.run())
     try:
         await hub.read([WEB], Consistency.DEFAULT)
-        await hub.write(Deregistration("none"))
+        await hub.writer.write(Deregistration("none"))
         world.hold(hub, WEB)
         await hub.wait([WEB], Consistency.STALE, lambda _: False, timeout_s=1.0)
         catalog = world.serving()
@@ -69,7 +69,7 @@ async def test_an_idle_hub_stays_through_a_stall_and_leaves_a_server_whose_repor
         barriers = len(catalog.barriers)
         pause(catalog)
         await asyncio.sleep(9.5)
-        assert (hub.upstream, len(catalog.barriers)) == (catalog.name, barriers)
+        assert (hub.stream.upstream, len(catalog.barriers)) == (catalog.name, barriers)
         await asyncio.sleep(12.0)
         assert world.serving() is not catalog
 
@@ -87,7 +87,7 @@ async def test_a_server_that_announces_nothing_must_report_every_second() -> Non
 @in_virtual_time
 async def test_reading_a_property_is_no_request() -> None:
     async with running() as (_, hub, catalog):
-        assert all((hub.upstream, hub.contact, hub.ready, hub.changes, hub.connection, hub.stats()))
+        assert all((hub.stream.upstream, hub.contact, hub.stream.ready, hub.changes, hub.failover.connection, hub.health.stats()))
         await asyncio.sleep(0.1)
         assert catalog.paces == [LONGEST_MS]
         hub.mark_used()
@@ -107,7 +107,7 @@ async def test_a_rare_report_is_shown_with_its_age_until_a_barrier_is_answered()
 
 REQUESTS: Sequence[tuple[Callable[[Hub], Awaitable[Any]], float]] = (
     (lambda hub: hub.read([WEB], Consistency.DEFAULT), 1.0),
-    (lambda hub: hub.write(Deregistration("none")), 1.0),
+    (lambda hub: hub.writer.write(Deregistration("none")), 1.0),
     (lambda hub: hub.read([WEB], Consistency.STALE), 1.5),
     (lambda hub: hub.wait([WEB], Consistency.STALE, lambda _: False, timeout_s=1.5), 1.5),
 )
@@ -142,7 +142,7 @@ async def test_a_write_in_the_background_leaves_the_hub_idle_but_not_with_a_paus
         if is_paused:
             pause(catalog)
         IS_BACKGROUND.set(True)
-        writing = asyncio.create_task(hub.write(Deregistration("n1", service_id="web")))
+        writing = asyncio.create_task(hub.writer.write(Deregistration("n1", service_id="web")))
         await asyncio.sleep(5.0 if is_paused else 1.0)
         assert writing.result()
         assert world.serving() is not catalog if is_paused else catalog.paces == [LONGEST_MS]
@@ -160,11 +160,11 @@ async def test_an_idle_hub_of_a_busy_server_takes_its_time_to_reconnect_until_it
     async with running() as (_, hub, catalog):
         catalog.die()
         await asyncio.sleep(0.1)
-        assert hub.upstream == ""
+        assert hub.stream.upstream == ""
         if is_used:
             hub.mark_used()
         await asyncio.sleep(0.01 if is_used else 20.0)
-        assert hub.upstream not in ("", catalog.name)
+        assert hub.stream.upstream not in ("", catalog.name)
 
 
 @in_virtual_time
@@ -172,7 +172,7 @@ async def test_a_move_to_another_server_leaves_the_hub_idle() -> None:
     async with running() as (world, hub, catalog):
         other = world.other()
         catalog.die()
-        while hub.upstream != other.name:  # noqa: ASYNC110
+        while hub.stream.upstream != other.name:  # noqa: ASYNC110
             await asyncio.sleep(0.1)
         await asyncio.sleep(0.1)
         assert other.paces == [LONGEST_MS]

@@ -32,7 +32,7 @@ class CommandEndpoint[CommandT: Command]:
         """Parses the request, writes the command to its datacenter, and returns the response."""
         command, datacenter = self.parse(request)
         other = other_datacenter(datacenter, self._datacenter)
-        writer = self._datacenters.reach(other) if other else self._local_writer
+        writer = self._datacenters.reach(other).writer if other else self._local_writer
         outcome: Outcome
         try:
             outcome = await writer.write(command)

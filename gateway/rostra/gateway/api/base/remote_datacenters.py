@@ -15,11 +15,14 @@ from rostra.views.access.callers import Callers
 from rostra.views.reader import BarrierReader, Writer
 
 
-class DatacenterViews(BarrierReader, Writer, Protocol):
+class DatacenterViews(BarrierReader, Protocol):
     """Reads and writes of one datacenter. ``callers`` knows what a token may see there."""
 
     @property
     def callers(self) -> Callers: ...
+
+    @property
+    def writer(self) -> Writer: ...
 
 
 class Datacenters(Protocol):
