@@ -120,17 +120,17 @@ def build_http(
 
     def catalog_version() -> object:
         if catalog is None:
-            return hub._watch_driver.current_version()
+            return hub.stream.current_version()
         return catalog.role.small_reads.fresh_now(Consistency.DEFAULT) and catalog.role.driver.applied.index
 
     def datacenters_version() -> object:
         """Includes the members, because this server's gossip knows of a join before the stream reports it."""
-        version = views.datacenters.version() if hub._watch_driver.is_reporting() else None
+        version = views.datacenters.version() if hub.stream.is_reporting() else None
         return version and (version, members_version())
 
     backends = Backends(
         reader=hub,
-        writer=hub,
+        writer=hub.writer,
         datacenters=views.datacenters,
         agent=AgentClient(
             local, HOLD_S if replica is None else call_limit_s(settings.server.rpc_hold_timeout_s), is_replica=replica is not None
@@ -140,7 +140,7 @@ def build_http(
         dns=DnsClient(wiring.in_process),
         dns_lookups=NodeLookups(control.node, colocated.dns) if colocated.dns else None,
         raft=raft,
-        read_hint=hub.read_hint,
+        read_hint=hub.stream.read_hint,
         catalog=CatalogClient(servers),
         keys=KeyValueClient(servers, in_process=in_process_reads, in_process_lists=in_process_lists),
         lists=TopicListClient(servers, translates_wan=settings.addresses.translate_wan, in_process=in_process_lists),
@@ -167,7 +167,7 @@ def build_http(
         callers=hub.callers,
         tokens=process.tokens,
         replica=replica,
-        unreachable_reason=lambda: "" if hub.upstream else str(hub.no_leader_error()),
+        unreachable_reason=lambda: "" if hub.stream.upstream else str(hub.stream.no_leader_error()),
         authorize=views.authorizer.authorize,
         default_token=lambda: process.tokens.for_requests if process.tokens is not None else "",
     )

@@ -42,7 +42,7 @@ class Site:
         """Reads until all targets are served from the cache in a row."""
 
         async def are_reused():
-            await self.node.hub.barrier(Consistency.CONSISTENT)  # saves the wait for the catalog's next report
+            await self.node.hub.stream.barrier(Consistency.CONSISTENT)  # saves the wait for the catalog's next report
             return all([await self.is_reused(target, token) for target in targets])
 
         await until(are_reused)
@@ -211,7 +211,7 @@ async def test_a_commit_does_not_end_the_responses_that_it_cannot_change(layout,
 
 async def test_a_catalog_that_lags_or_is_silent_gives_no_version(monkeypatch):
     async with running("separate", monkeypatch) as site:
-        stream, targets = site.node.hub._watch_driver, ("/v1/acl/token/self", "/v1/catalog/datacenters")
+        stream, targets = site.node.hub.stream, ("/v1/acl/token/self", "/v1/catalog/datacenters")
         await site.cache(*targets)
         page, index = stream.read_hint()
         with monkeypatch.context() as patch:
