@@ -30,7 +30,7 @@ ACL_PREFIXES: Final = ("/v1/acl/", "/v1/internal/acl/")
 
 def build_table(backends: Backends, settings: GatewaySettings, traffic: Traffic | None = None) -> tuple[Table, Reads]:
     """Returns the route table, and the ``Reads`` object that serves reads from the views of this datacenter."""
-    nodes = NodeCoordinates(backends.gossip, backends.catalog, backends.callers, backends.members_version)
+    nodes = NodeCoordinates(backends.gossip, backends.catalog, backends.callers, backends.members_version, backends.catalog_version)
     reads = Reads(backends.reader, backends.lists, nodes, settings)
     context, table = EndpointContext(backends, settings, reads.query_slots, traffic or Traffic()), Table()
     catalog = CatalogRoutes(context, reads)

@@ -77,3 +77,25 @@ def test_transfers_and_membership_changes_cause_no_stale_read(fleet):
                 wait_until_skipping(node)
             change()
             history.goes_on()
+
+
+def test_the_servers_in_cached_responses_follow_each_change(fleet):
+    def reported(node, query):
+        """Reads twice, so that the second response may be a cached one."""
+        paths = ("/v1/status/leader", "/v1/status/peers", "/v1/operator/raft/configuration")
+        return [[node.api.get(path + query).json() for _ in range(2)][-1] for path in paths]
+
+    def wait_for(peers):
+        for node in servers:
+            eventually(lambda node=node: reported(node, "") == reported(node, "?consistent"), WAIT_S, f"{node.node} is current")
+            eventually(lambda node=node: len(reported(node, "")[2]["Servers"]) == peers, WAIT_S, f"{node.node} lists {peers} servers")
+
+    servers = fleet.servers[:3]
+    wait_for(3)
+    added = fleet.add_server("dc1-s5")
+    added.start()
+    wait_for(4)
+    added.leave()
+    wait_for(3)
+    eventually(lambda: fleet.leader().api.ask("POST", "/v1/operator/raft/transfer-leader").is_success, WAIT_S, "a transfer")
+    wait_for(3)

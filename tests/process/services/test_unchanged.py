@@ -24,6 +24,11 @@ def repeated(node, path):
     return responses[-1]
 
 
+def wait_until_reused(node, path):
+    goal = saved_reads(node, "response") + 200
+    eventually(lambda: repeated(node, path) and saved_reads(node, "response") > goal, 30, "the metric counts them")
+
+
 @pytest.fixture(scope="module", params=[durable_agent, six_processes])
 def node(request, tmp_path_factory):
     node = request.param(tmp_path_factory.mktemp("unchanged"), ACL)
@@ -37,8 +42,7 @@ def node(request, tmp_path_factory):
 
 @pytest.mark.parametrize("path", [MEMBERS, SERVICES, "/v1/status/leader"])
 def test_responses_are_reused(node, path):
-    goal = saved_reads(node, "response") + 200
-    eventually(lambda: repeated(node, path) and saved_reads(node, "response") > goal, 30, "the metric counts them")
+    wait_until_reused(node, path)
 
 
 def test_registrations_are_visible(node):
@@ -86,22 +90,28 @@ def test_a_repeated_key_is_read_as_a_consistent_read_does(node, query):
         assert (default.content, default.headers["X-Consul-Index"]) == (consistent.content, consistent.headers["X-Consul-Index"])
 
 
-def test_separate_services_reuse_barriers_for_keys_and_notice_a_hang(node):
+def test_separate_services_reuse_barriers_for_keys(node):
     if "gossip" not in node.running:
         pytest.skip("one process sends no barriers")
     node.api.put("/v1/kv/often", 1)
     goal = saved_reads(node, "barrier") + 200
     eventually(lambda: repeated(node, "/v1/kv/often") and saved_reads(node, "barrier") > goal, 30, "the metric counts them")
 
+
+@pytest.mark.parametrize(("role", "path"), [("local", "/v1/agent/checks"), ("catalog", "/v1/acl/policies"), ("gossip", MEMBERS)])
+def test_a_cached_response_ends_if_its_service_hangs(node, role, path):
+    if role not in node.running:
+        pytest.skip("one process hangs as a whole")
+
     def fails():
         try:
-            return not node.api.get(MEMBERS, within_s=1).is_success
+            return not node.api.get(path, within_s=1).is_success
         except httpx.TimeoutException:
             return True
 
-    node.api.get(MEMBERS)
-    node.running["gossip"].send(signal.SIGSTOP)
+    wait_until_reused(node, path)
+    node.running[role].send(signal.SIGSTOP)
     try:
-        eventually(fails, 10, "the old members are no longer served")
+        eventually(fails, 10, "the old response is no longer served")
     finally:
-        node.running["gossip"].send(signal.SIGCONT)
+        node.running[role].send(signal.SIGCONT)

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from rostra.common.agent_api import messages
 from rostra.common.model.identity import Identity
 from rostra.errors import BadRequest
 from rostra.local.servicer import AgentServicer
@@ -78,3 +79,18 @@ async def test_a_service_has_the_weights_that_the_catalog_stores(tmp_path: Path,
         await servicer.RegisterService(service(weights=weights), None)
         (listed,) = (await servicer.ListLocalServices(agent_pb2.ListLocalServicesRequest(), None)).services
         assert (listed.weights.passing, listed.weights.warning) == kept
+
+
+async def test_a_service_that_loses_its_checks_during_the_call_gets_no_list_of_them(tmp_path: Path, monkeypatch) -> None:
+    async with living(tmp_path) as life:
+        servicer, request = listener(life.driver), agent_pb2.ListLocalServicesRequest(service_id="web", with_checks=True)
+        await servicer.RegisterService(service(), None)
+        assert (await servicer.ListLocalServices(request, None)).HasField("checks")
+        list_checks = messages.list_checks
+
+        async def after_deregistration(*arguments):
+            await servicer.DeregisterService(agent_pb2.DeregisterServiceRequest(service_id="web"), None)
+            return await list_checks(*arguments)
+
+        monkeypatch.setattr(messages, "list_checks", after_deregistration)
+        assert not (await servicer.ListLocalServices(request, None)).HasField("checks")

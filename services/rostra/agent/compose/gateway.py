@@ -49,8 +49,8 @@ from rostra.gateway.api.base.upstreams import Backends
 from rostra.gateway.role import GatewayRole
 from rostra.v1 import agent_pb2, agent_pb2_grpc, processes_pb2_grpc
 from rostra.views.access.callers import current_caller
-lazy from rostra.agent.compose.consensus import Consensus
 lazy from rostra.agent.layout.without_local import build_stand_in
+lazy from rostra.catalog.role import CatalogRole
 lazy from rostra.common.role_clients.consensus import ConsensusClient
 lazy from rostra.common.role_clients.console import ConsoleClient
 lazy from rostra.common.role_clients.snapshot import SnapshotClient
@@ -87,7 +87,7 @@ def build(process: ProcessContext, colocated: Colocated) -> Gateway:
         servers=views.servers,
         datacenters=None if settings.addresses.translate_wan else views.datacenters,  # gRPC does not translate addresses
         elections=elections,
-        raft=_raft_source(process, views, colocated.consensus),
+        raft=_raft_source(process, colocated),
         rates=process.rates,
         tokens=process.tokens,
         replica=agent,
@@ -114,20 +114,9 @@ def build_http(
     views, control, catalog = colocated.views, colocated.control, colocated.catalog
     settings, identity, wiring, hub, servers = process.reloader.loaded.settings, process.identity, process.wiring, views.hub, views.servers
     in_process_reads, in_process_lists = (catalog.role.small_reads, catalog.role.in_process_lists) if catalog else (None, None)
-    raft = _raft_source(process, views, colocated.consensus)
+    raft = _raft_source(process, colocated)
     local = local or wiring.in_process
-    members_version, local_version = _changes_of(process, "gossip", colocated.gossip), _changes_of(process, "local", colocated.local)
-
-    def catalog_version() -> object:
-        if catalog is None:
-            return hub.stream.current_version()
-        return catalog.role.small_reads.fresh_now(Consistency.DEFAULT) and catalog.role.driver.applied.index
-
-    def datacenters_version() -> object:
-        """Includes the members, because this server's gossip knows of a join before the stream reports it."""
-        version = views.datacenters.version() if hub.stream.is_reporting() else None
-        return version and (version, members_version())
-
+    members_version = _changes_of(process, "gossip", colocated.gossip)
     backends = Backends(
         reader=hub,
         writer=hub.writer,
@@ -159,11 +148,12 @@ def build_http(
         other_metrics=control.node.metrics,
         authorities=AuthorityFiles(AdmissionDirectory(settings.server.data_dir)).read if settings.keeps_certificates else None,
         members_version=members_version,
-        local_version=local_version,
+        local_version=_changes_of(process, "local", colocated.local),
         leader_version=lambda: raft.known_leader() or raft.version(),
-        raft_version=raft.version,
-        catalog_version=catalog_version,
-        datacenters_version=datacenters_version,
+        peers_version=raft.version,
+        raft_version=raft.version if colocated.consensus else _changes_of(process, "consensus", None),
+        catalog_version=partial(_in_process_version, catalog.role) if catalog else hub.stream.current_version,
+        datacenters_version=partial(_datacenters_version, views, members_version),
         callers=hub.callers,
         tokens=process.tokens,
         replica=replica,
@@ -186,6 +176,17 @@ def _changes_of(process: ProcessContext, role: str, service: Service[Any] | None
     """Returns the function that reads a role's count of changes. ``service`` is the role, if it runs in this process."""
     count = service.hint if service else process.count_of(role)
     return count.mark if count else lambda *subjects: None
+
+
+def _in_process_version(catalog: CatalogRole) -> int | None:
+    """Returns the index that the catalog has applied, if a default read would not have to wait for a later one."""
+    return catalog.driver.applied.index if catalog.small_reads.fresh_now(Consistency.DEFAULT) else None
+
+
+def _datacenters_version(views: Views, members_version: Callable[[], object]) -> object:
+    """Includes the members, because this server's gossip knows of a join before the stream reports it."""
+    version = views.datacenters.version() if views.hub.stream.is_reporting() else None
+    return version and (version, members_version())
 
 
 def _reach_local(process: ProcessContext, colocated: Colocated, handlers: Handlers) -> tuple[aio.Channel, ReplicaAgent | None]:
@@ -218,13 +219,14 @@ def _build_xds(process: ProcessContext, views: Views, handlers: Handlers) -> Ass
     return assignments
 
 
-def _raft_source(process: ProcessContext, views: Views, consensus: Consensus | None) -> RaftSource:
+def _raft_source(process: ProcessContext, colocated: Colocated) -> RaftSource:
     """Returns the most direct source for the Raft leader and peers: consensus in this process, consensus over gRPC, or gossip."""
-    wiring = process.wiring
-    if consensus is not None:
-        return RaftInProcess(consensus.role.consensus)
-    by_gossip = RaftByGossip(GossipClient(wiring.held("gossip")), process.identity.datacenter, views.hub, views.discovered)
+    wiring, views = process.wiring, colocated.views
+    if colocated.consensus is not None:
+        return RaftInProcess(colocated.consensus.role.consensus)
+    members_version = _changes_of(process, "gossip", colocated.gossip)
+    by_gossip = RaftByGossip(GossipClient(wiring.held("gossip")), process.identity.datacenter, views.hub, views.discovered, members_version)
     if process.identity.server and wiring.reaches("consensus"):
         direct, held = ConsensusClient(wiring.channel("consensus")), ConsensusClient(wiring.held("consensus"))
-        return RaftByConsensus(direct, views.hub, held, by_gossip, process.count_of("consensus"))
+        return RaftByConsensus(direct, views.hub, held, by_gossip, _changes_of(process, "consensus", None))
     return by_gossip

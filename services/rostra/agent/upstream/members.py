@@ -7,12 +7,11 @@ message of a stream to a catalog, and names the server's cluster. An *upstream* 
 
 import asyncio
 import random
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from rostra.common.hints import CountReader
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
 from rostra.common.model.servers import (
@@ -175,10 +174,19 @@ class ServersByGossip(Part):
 class RaftByGossip(RaftSource):
     """The leader and the peers for a gateway that cannot reach consensus. The peers are the servers in the gossip member list.
 
-    ``followed``, if given, already tracks these servers, so that a request need not scan all members.
+    ``followed``, if given, already tracks these servers, so that a request need not scan all members. ``changes`` returns gossip's count of
+    member changes, or None if it is unknown.
     """
 
-    def __init__(self, gossip: GossipClient, datacenter: str, views: Hub, followed: ServersByGossip | None = None) -> None:
+    def __init__(
+        self,
+        gossip: GossipClient,
+        datacenter: str,
+        views: Hub,
+        followed: ServersByGossip | None = None,
+        changes: Callable[[], object] = lambda: None,
+    ) -> None:
+        self._changes = changes
         self._followed = followed
         self._gossip = gossip
         self._own = datacenter
@@ -191,8 +199,8 @@ class RaftByGossip(RaftSource):
         return _reported_leader(self._views)
 
     def version(self) -> object:
-        known = self._followed.known() if self._followed is not None else ()
-        return (self.known_leader(), known) if known else None
+        peers = (self._followed and self._followed.known()) or self._changes()
+        return peers and (self.known_leader(), peers)
 
     async def peers(self) -> Sequence[str]:
         if self._followed is not None and (known := self._followed.known()):
@@ -205,11 +213,16 @@ class RaftByConsensus(RaftSource):
     """The leader and the peers for a gateway whose consensus runs in another process. Consensus learns of a new leader before the views.
 
     Calls on ``held`` wait while the consensus process is being replaced. ``fallback`` is used while the views have failed over from this
-    server's catalog to another server (``is_on_fallback``). ``changes`` counts the changes of the leader and the configuration.
+    server's catalog to another server (``is_on_fallback``). ``changes`` returns consensus's count of changes, or None if it is unknown.
     """
 
     def __init__(
-        self, consensus: ConsensusClient, views: Hub, held: ConsensusClient, fallback: RaftByGossip, changes: CountReader | None = None
+        self,
+        consensus: ConsensusClient,
+        views: Hub,
+        held: ConsensusClient,
+        fallback: RaftByGossip,
+        changes: Callable[[], object] = lambda: None,
     ) -> None:
         self._changes = changes
         self._held = held
@@ -219,9 +232,9 @@ class RaftByConsensus(RaftSource):
 
     def version(self) -> object:
         """Includes what the fallback depends on, because it also responds if a call fails."""
-        if self._changes is None or self._views.health.is_on_fallback or (count := self._changes.mark()) is None:
+        if self._views.health.is_on_fallback or (count := self._changes()) is None:
             return None
-        return count, self._views.connection, self._fallback.known_leader()
+        return count, self._views.failover.connection, self._fallback.known_leader()
 
     async def leader(self) -> Leader:
         if not self._views.health.is_on_fallback:

@@ -3,7 +3,7 @@
 import asyncio
 import json
 import time
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 
 import pytest
 
@@ -42,7 +42,7 @@ class Site:
         """Reads until all targets are served from the cache in a row."""
 
         async def are_reused():
-            await self.node.hub.stream.barrier(Consistency.CONSISTENT)  # saves the wait for the catalog's next report
+            await self.node.hub.barrier(Consistency.CONSISTENT)  # saves the wait for the catalog's next report
             return all([await self.is_reused(target, token) for target in targets])
 
         await until(are_reused)
@@ -50,6 +50,13 @@ class Site:
     async def is_reused(self, target, token=ROOT, more=""):
         await self.client.ask(target, token, more=more)
         return self.node.path == REUSED
+
+    async def ask_once(self, target, more=""):
+        """Returns the bytes of a response on a connection of its own."""
+        reader, writer = await self.client.gateway.connect()
+        with closing(writer):
+            writer.write(f"GET {target} HTTP/1.0\r\nX-Consul-Token: {ROOT}\r\n{more}\r\n".encode())
+            return await reader.read()
 
     async def status(self, target, token=ROOT):
         return (await self.client.ask(target, token)).status
@@ -72,10 +79,7 @@ async def test_a_poll_on_a_new_connection_is_served_from_the_cache_with_its_own_
         await site.write("/v1/agent/check/fail/service:web-1")
         await site.cache(BY_ID)
         monkeypatch.setattr(DateHeader, "now", lambda _: b"much later")
-        reader, writer = await site.client.gateway.connect()
-        writer.write(f"GET {BY_ID} HTTP/1.0\r\nX-Consul-Token: {ROOT}\r\n\r\n".encode())
-        response = await reader.read()
-        writer.close()
+        response = await site.ask_once(BY_ID)
         assert (site.node.path, response[9:12]) == (REUSED, b"503")
         assert b"\r\nDate: much later\r\n" in response
         assert b"\r\nConnection: close\r\n" in response
@@ -145,7 +149,7 @@ async def test_a_response_is_kept_for_its_token_headers_and_datacenter(monkeypat
             assert (await ask(BY_ID, more="Accept-Encoding: gzip\r\n")).headers["Content-Encoding"] == "gzip"
             assert "Content-Encoding" not in (await ask(BY_ID)).headers
             assert (await ask(BY_ID, more="X-Consul-Namespace: other\r\n")).status == 400
-            assert (await ask(BY_ID, more="Origin: http://elsewhere.example\r\nSec-Fetch-Site: cross-site\r\n")).status == 403
+        assert (await site.ask_once(BY_ID, "Host: rebound.example\r\nOrigin: http://rebound.example\r\n"))[9:12] == b"403"
         monkeypatch.setattr(DatacenterViews, "servers", lambda *_: ["10.2.0.1:8300"])
         assert [await site.is_reused("/v1/status/peers?dc=far") for _ in range(3)] == [False] * 3
 
@@ -207,6 +211,19 @@ async def test_a_commit_does_not_end_the_responses_that_it_cannot_change(layout,
         await site.cache(*targets)
         await site.write("/v1/kv/busy", b"1")
         assert [await site.is_reused(target) for target in targets] == [True] * len(targets)
+
+
+@pytest.mark.parametrize(("cache_s", "is_own_update"), [(3600, True), (0, False)])
+async def test_coordinates_show_an_update_of_this_gateway_at_once_and_any_other_after_their_time(cache_s, is_own_update, monkeypatch):
+    monkeypatch.setattr("rostra.gateway.api.operator.node_coordinates.CACHE_S", cache_s)
+    async with running("one process", monkeypatch) as site, site.node.new_gateway() as other:
+        await site.write("/v1/catalog/register", {"Node": "n2", "Address": "10.0.0.2"})
+        for height in (0.1, 0.2):
+            await site.status("/v1/coordinate/nodes")
+            assert await site.is_reused("/v1/coordinate/nodes") == is_own_update
+            update = {"Node": "n2", "Coord": {"Vec": [0.1] * 8, "Error": 1, "Height": height}}
+            await (site if is_own_update else other).write("/v1/coordinate/update", update)
+            assert (await site.json("/v1/coordinate/nodes"))[-1]["Coord"]["Height"] == height
 
 
 async def test_a_catalog_that_lags_or_is_silent_gives_no_version(monkeypatch):

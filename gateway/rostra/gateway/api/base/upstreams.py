@@ -113,8 +113,10 @@ class Backends(Struct, frozen=True, kw_only=True):
     """The same for the services of this node, and for the given subjects of the local role's hint."""
     leader_version: Callable[[], object] = lambda: None
     """The same for the leader."""
+    peers_version: Callable[[], object] = lambda: None
+    """The same for the peers of ``raft``."""
     raft_version: Callable[[], object] = lambda: None
-    """The same for the leader and the Raft configuration."""
+    """The same for the leader and the configuration that this server's consensus has."""
     catalog_version: Callable[[], object] = lambda: None
     """The same for the result of any read of this server's catalog."""
     datacenters_version: Callable[[], object] = lambda: None

@@ -36,9 +36,8 @@ class Versions:
         self._backends.reader.mark_used()  # a client agent uses its server's last heartbeat, and an idle one rarely gets any
         return self._backends.leader_version()
 
-    def raft(self, _request: Request) -> object:
-        """The leader and the Raft configuration, as this node knows them."""
-        return self._backends.raft_version()
+    def peers(self, _request: Request) -> object:
+        return self._backends.peers_version()
 
     def catalog(self, _request: Request) -> object:
         """Everything in this server's catalog, including the token's permissions. It is known only while that catalog has every

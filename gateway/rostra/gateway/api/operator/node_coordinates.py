@@ -29,6 +29,8 @@ class _CatalogCoordinates:
     def __init__(self) -> None:
         self.coordinates: Mapping[str, Coordinate] = {}
         self.valid_until = 0.0
+        self.catalog_version: object = None
+        """While this is the catalog's version, the coordinates stay valid after ``valid_until``."""
         self.with_members: tuple[int, Mapping[str, Coordinate]] = 0, {}
         """A version, and the coordinates of all nodes at that version."""
         self.is_new = True
@@ -39,11 +41,17 @@ class _CatalogCoordinates:
 class NodeCoordinates:
     """The coordinates of this datacenter's nodes, by name. Coordinates of members come from gossip, which applies no access control. The
     others come from the catalog, which returns only those that the request's token may read. Without ``callers``, access control is off.
-    ``members_version`` is that of ``Backends``."""
+    ``members_version`` and ``catalog_version`` are those of ``Backends``."""
 
     def __init__(
-        self, gossip: GossipClient, catalog: CatalogClient, callers: Callers | None = None, members_version: Callable[[], object] = tuple
+        self,
+        gossip: GossipClient,
+        catalog: CatalogClient,
+        callers: Callers | None = None,
+        members_version: Callable[[], object] = lambda: None,
+        catalog_version: Callable[[], object] = lambda: None,
     ) -> None:
+        self._catalog_version = catalog_version
         self._members_version = members_version
         self._members_seen: object = None
         self._version = 0
@@ -84,13 +92,13 @@ class NodeCoordinates:
         return cached.with_members[1]
 
     async def _refresh(self, cached: _CatalogCoordinates) -> None:
-        clock = asyncio.get_running_loop().time
-        if clock() < cached.valid_until:
+        clock, version = asyncio.get_running_loop().time, self._catalog_version()
+        if clock() < cached.valid_until or (version is not None and version == cached.catalog_version):
             return
         try:
             valid_until = self._version_until
             cached.coordinates = await self._catalog.list_node_coordinates(QUICK_TIMEOUT_S, stored_only=True)
-            cached.valid_until = valid_until
+            cached.valid_until, cached.catalog_version = valid_until, version
         except RostraError:
             cached.valid_until = clock() + RETRY_S
         cached.is_new = False

@@ -60,7 +60,7 @@ class RaftOperator(EndpointGroup):
     def _configuration_version(self, request: Request) -> object:
         """The catalog's version shows that this server is as current as the leader. Its value matters only for the token's permissions, so
         without access control a commit does not change the result."""
-        catalog, raft, callers = self._versions.catalog(request), self._versions.raft(request), self._backends.callers
+        catalog, raft, callers = self._versions.catalog(request), self._backends.raft_version(), self._backends.callers
         if catalog is None or raft is None:
             return None
         return raft, catalog if callers is not None and callers.is_on else None

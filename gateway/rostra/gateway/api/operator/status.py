@@ -20,7 +20,7 @@ class StatusReads(EndpointGroup):
         route = partial(Route, permissions=NO_PERMISSIONS, parameters=("dc",), checks=(check_read_parameters,), rated=RateLimiting.OPERATOR)
         return [
             route("GET", "/v1/status/leader", "Returns the Raft leader.", self.leader, is_trivial=True, version=self._versions.leader),
-            route("GET", "/v1/status/peers", "Lists the Raft peers.", self.peers, version=self._versions.raft),
+            route("GET", "/v1/status/peers", "Lists the Raft peers.", self.peers, version=self._versions.peers),
         ]
 
     async def leader(self, request: Request) -> HttpResponse:
