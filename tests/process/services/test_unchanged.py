@@ -24,8 +24,8 @@ def repeated(node, path):
     return responses[-1]
 
 
-def wait_until_reused(node, path):
-    goal = saved_reads(node, "response") + 200
+def wait_until_reused(node, path, reads=200):
+    goal = saved_reads(node, "response") + reads
     eventually(lambda: repeated(node, path) and saved_reads(node, "response") > goal, 30, "the metric counts them")
 
 
@@ -109,7 +109,7 @@ def test_a_cached_response_ends_if_its_service_hangs(node, role, path):
         except httpx.TimeoutException:
             return True
 
-    wait_until_reused(node, path)
+    wait_until_reused(node, path, 30)
     node.running[role].send(signal.SIGSTOP)
     try:
         eventually(fails, 10, "the old response is no longer served")

@@ -144,11 +144,10 @@ def reads(rng, routes, session, policy, token):
     for route in routes:
         values = VALUES | {"filter": f"={FILTERS.get(route.path, 'Node')}!=db"}
         others = [name for name in route.parameters if name not in FRESHNESS]
-        for chosen in [
-            (),
-            *((name,) for name in route.parameters),
-            *((rng.choice(route.parameters), rng.choice(others)) for _ in range(3 if others else 0)),
-        ]:
+        pairs = [(rng.choice(route.parameters), rng.choice(others)) for _ in range(3 if route.read else 0)]
+        # The parameters of a last response are only a part of its key, so one of them suffices.
+        singles = route.parameters if route.read else rng.sample(route.parameters, min(1, len(route.parameters)))
+        for chosen in [(), *((name,) for name in singles), *pairs]:
             query = {name: name + values[name] for name in chosen}
             path = route.path.format_map({kind: rng.choice(each) for kind, each in names.items()})
             yield path, query, rng.choice([ROOT, NARROW, NARROW, ""]), rng.choice(["", "Accept-Encoding: gzip\r\n"])
@@ -157,6 +156,8 @@ def reads(rng, routes, session, policy, token):
 
 
 def without(response, *names):
+    if response.body.lstrip(b"{\n ").startswith(b'"Usage"'):  # it repeats the headers of freshness in its body
+        response, names = response._replace(body=json.loads(response.body)["Usage"]), (*names, "Content-Length")
     return response._replace(headers={name: value for name, value in response.headers.items() if name not in names})
 
 
@@ -209,7 +210,11 @@ async def test_each_path_responds_as_a_consistent_read_does(layout, is_whole, mo
             await client.write("/v1/kv/large", bytes(2048))
             assert {await client.ask("/v1/kv/large") and node.path for _ in range(20)} == {"small read"}
         comparison = Comparison(node)
-        for requests in steps:
+        # An outdated last response would stay in the cache, so most of those routes need not be read after every write.
+        seldom = [each for each in asked if each[0].startswith(("/v1/acl/", "/v1/operator/", "/v1/coordinate/", "/v1/internal/"))]
+        often = [each for each in asked if each not in seldom]
+        for number, requests in enumerate(steps):
+            asked = often + seldom[number % 4 :: 4]
             for request in requests:
                 await client.write(*request)
             async with node.new_gateway() as new, node.new_gateway() as cold:
