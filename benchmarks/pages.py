@@ -87,12 +87,15 @@ def files(report: Report, root: Path) -> dict[str, str]:
         spring_page.PAGE: spring(spring_page.read(root)),
         lock_holders_page.PAGE: lock_holders(lock_holders_page.read(root)),
     }
-    for name, text in texts.items():
-        before = (root / name).read_text()
-        if not (found := MARKED.search(before)):
-            raise SystemExit(f"{name} has no markers for the figures")
-        made[name] = f"{before[: found.end(1)]}\n{text}\n{before[found.start(2) :]}"
-    return made
+    return made | {name: with_figures(root / name, text) for name, text in texts.items()}
+
+
+def with_figures(page: Path, text: str) -> str:
+    """Returns the page with ``text`` between its markers."""
+    before = page.read_text()
+    if not (found := MARKED.search(before)):
+        raise SystemExit(f"{page} has no markers for the figures")
+    return f"{before[: found.end(1)]}\n{text}\n{before[found.start(2) :]}"
 
 
 def _heading(part: str) -> str:

@@ -8,7 +8,7 @@ import asyncio
 import enum
 import uuid
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, closing
 from dataclasses import KW_ONLY, dataclass, field
 from pathlib import Path
 from string import Template
@@ -20,7 +20,7 @@ import fleet_data as data
 from fleet_load import Connection, Http, Response, Sender, WrongResponse, senders
 from http_agents import Program
 from layout_nodes import Node
-from wide_data import APPLICATION, UNIQUE, UUID, Catalog, Values
+from wide_data import APPLICATION, UNIQUE, UUID, Access, Catalog, Values
 
 EMPTY: Final = (b"", b"[]", b"{}", b"null", b"false")
 
@@ -55,7 +55,7 @@ class Side:
         return self.program.name == "consul"
 
     def token(self, *, admin: bool) -> str:
-        return "" if not self.catalog.acl else data.MANAGEMENT if admin else APPLICATION
+        return self.catalog.management if admin or not self.catalog.management else APPLICATION
 
 
 type Call = Callable[[Any], Awaitable[bytes]]
@@ -78,7 +78,7 @@ class Case:
     """HTTP requests that undo each timed request."""
     admin: bool = False
     """Whether it needs the management token. Otherwise it has the application's."""
-    needs_acl: bool = False
+    needs: Access = Access.OFF
     only_rostra: bool = False
     group: Group | None = None
     like: HttpCase | None = field(default=None, repr=False)
@@ -95,12 +95,15 @@ class Case:
 
     @property
     def variables(self) -> set[str]:
-        return set(Template(self.request).get_identifiers())
+        return self.like.variables if self.like else set(Template(self.request).get_identifiers())
 
     @property
     def is_repeatable(self) -> bool:
-        """Whether the same request can be sent again, and changes nothing."""
-        return not (self.before or self.after or self.variables & UNIQUE)
+        """Whether the same request can be sent again, and changes nothing that other rows read."""
+        return self.like.is_repeatable if self.like else not (self.before or self.after or self.variables & UNIQUE)
+
+    def runs_with(self, access: Access) -> bool:
+        return self.needs is access or (self.needs is Access.OFF and access is Access.ON)
 
     def connect(self, side: Side, count: int) -> AbstractAsyncContextManager[Sequence[Any]]:
         """Opens the connections of a flood."""
@@ -133,6 +136,8 @@ class HttpCase(Case):
     """A variable with the token to send."""
     is_read: bool = False
     """Whether it changes nothing, although its method is not GET."""
+    is_endless: bool = False
+    """Whether the response is an endless stream. The request then has its own connection, and closes it when ``expect`` arrives."""
 
     @property
     def request(self) -> str:
@@ -161,7 +166,15 @@ class HttpCase(Case):
                     connection.transport.close()
             return self.checked(_body(response, self.status), values)
 
-        return send
+        async def open_stream(sender: Sender) -> bytes:
+            reader, writer = await asyncio.open_connection(sender.listener.host, sender.listener.http)
+            with closing(writer):
+                writer.write(request.data)
+                if b" 200 " not in (status := await reader.readline()):
+                    raise WrongResponse(status.decode())
+                return await reader.readuntil(fill(self.expect or "\r\n\r\n", values).encode())
+
+        return open_stream if self.is_endless else send
 
 
 @dataclass(frozen=True)
@@ -187,6 +200,11 @@ class DnsCase(Case):
             return response
 
         return send
+
+
+def conditions_of(like: HttpCase) -> dict[str, Any]:
+    """Returns the fields of a row that is compared with an HTTP row, and has the same conditions."""
+    return {name: getattr(like, name) for name in ("before", "after", "admin", "needs", "only_rostra")} | {"like": like}
 
 
 def fill(text: str, values: Values) -> str:
@@ -218,7 +236,7 @@ async def _send_untimed(lines: Sequence[str], side: Side, items: Sequence[Values
 
     if lines:
         async with senders(side.node.listener, len(items)) as opened:
-            await all_of(map(send, opened, items))
+            await all_of(map(send, opened, items, strict=True))
 
 
 async def all_of(calls: Iterable[Awaitable[None]]) -> None:

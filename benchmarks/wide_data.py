@@ -13,6 +13,7 @@ A row is written with ``$variables``. These name stored records, and each reques
 
 import asyncio
 import base64
+import enum
 import itertools
 import json
 import random
@@ -30,6 +31,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from fleet_load import Http, Listener, send_all, store_all
 from layout_nodes import Node
 
+from rostra.common.backup.seal import new_key
 from tests.support.waiting import eventually
 
 APPLICATION: Final = "0a991100-0000-4000-8000-000000000000"
@@ -53,18 +55,30 @@ COORDINATE: Final = {"Vec": [0.001] * 8, "Error": 0.2, "Adjustment": 0, "Height"
 type Values = dict[str, str]
 
 
-def settings(*, acl: bool) -> list[str]:
+class Access(enum.StrEnum):
+    """The access control of a system."""
+
+    OFF = "off"
+    ON = "on"
+    SECURE = "secure"
+    """A secure cluster. Consul has no such mode, so it runs only the rows that need it."""
+
+
+def settings(access: Access) -> list[str]:
     """Returns the flags of each agent, in the spelling that Consul 1.8 knows too."""
+    if access is Access.SECURE:
+        return ["-grpc-port=8502"]
     tokens = f'master = "{data.MANAGEMENT}" agent = "{data.MANAGEMENT}" default = "{APPLICATION}"'
-    access = [f'-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ {tokens} }} }}'] if acl else []
-    return [f"-encrypt={GOSSIP_KEY}", "-grpc-port=8502", '-hcl=telemetry { prometheus_retention_time = "1h" }', *access]
+    acl = [f'-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ {tokens} }} }}'] if access is Access.ON else []
+    return [f"-encrypt={GOSSIP_KEY}", "-grpc-port=8502", '-hcl=telemetry { prometheus_retention_time = "1h" }', *acl]
 
 
 class Catalog:
     """What one system stores. The same ``size`` (the number of nodes) and ``seed`` give the same names, but the servers choose the IDs."""
 
-    def __init__(self, size: int, seed: int, *, acl: bool) -> None:
-        self.acl = acl
+    def __init__(self, size: int, seed: int, management: str) -> None:
+        self.management = management
+        """The management token. Empty without ACLs."""
         self._random = random.Random(seed)
         self._count = itertools.count(1)
         self.app = self._word()
@@ -88,6 +102,7 @@ class Catalog:
             "coordinate": [json.dumps(COORDINATE)],
             "jwt": [JWT],
             "gossip_key": [GOSSIP_KEY],
+            "backup_key": [new_key()[1]],
         }
         self.pools["check"] = [f"service:{name}" for name in self.pools["local"]]
         self.pools["placed_node"] = self.pools["node"][:MAX_COORDINATES]
@@ -104,8 +119,8 @@ class Catalog:
     async def store(self, node: Node) -> None:
         """Stores everything, and waits until it can be read."""
         listener, pools, agent = node.listener, self.pools, node.processes[-1]
-        pools |= {"agent": [agent.node], "server_host": [node.processes[0].host]}
-        if self.acl:
+        pools |= {"agent": [agent.node], "server_host": [node.processes[0].host], "url": [f"http://{agent.http_address}"]}
+        if self.management:
             await self._store_access(listener)
         await store_all(listener, data.transactions(self._nodes()), 4)
         updates = ({"Node": name, "Coord": {**COORDINATE, "Height": self._random.random() / 100}} for name in pools["placed_node"])
@@ -148,7 +163,7 @@ class Catalog:
         await send_all(listener, requests, 1, lambda response: ids.append(UUID.findall(response.body)[0].decode()))
 
     def _http(self, method: str, target: str, body: Any) -> Http:
-        return data.http(method, target, body, token=data.MANAGEMENT if self.acl else "")
+        return data.http(method, target, body, token=self.management)
 
     def _nodes(self) -> Iterator[dict[str, Any]]:
         for number, (name, address) in enumerate(zip(self.pools["node"], self.pools["address"], strict=True)):

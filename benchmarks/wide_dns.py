@@ -6,6 +6,7 @@ from dns.rcode import NXDOMAIN
 from wide_cases import DnsCase, Group
 from wide_http import DEREGISTER, REGISTER
 
+_WITH_PORT: Final = REGISTER.replace('"Port":80', '"Ports":[{"Name":"http","Port":80,"Default":true}]')
 CASES: Final = (
     DnsCase("A", "$service.service.consul"),
     DnsCase("SRV", "$service.service.consul"),
@@ -15,7 +16,6 @@ CASES: Final = (
     DnsCase("SRV", "_$service._tcp.service.consul"),
     DnsCase("A", "$wide.service.consul"),
     DnsCase("SRV", "$wide.service.consul"),
-    DnsCase("SRV", "_$wide._tcp.service.http.port.consul", only_rostra=True, code=NXDOMAIN),
     DnsCase("A", "$node.node.consul"),
     DnsCase("TXT", "$node.node.consul"),
     DnsCase("A", "$hex.addr.dc1.consul"),
@@ -33,4 +33,5 @@ CASES: Final = (
     DnsCase("A", "$new.node.consul", note="unknown", code=NXDOMAIN, group=Group.DNS),
     DnsCase("A", "$new.service.consul", note="first read", before=[REGISTER], after=[DEREGISTER], group=Group.CROSSING),
     DnsCase("A", "$new.node.consul", note="first read", before=[REGISTER], after=[DEREGISTER], group=Group.CROSSING),
+    DnsCase("SRV", "$new.service.http.port.consul", note="first read", before=[_WITH_PORT], after=[DEREGISTER], only_rostra=True),
 )

@@ -7,6 +7,7 @@ from typing import Final
 
 import dns.message
 from wide_cases import Group, HttpCase
+from wide_data import Access
 
 REGISTER: Final = (
     'PUT /v1/catalog/register {"Node":"$new","Address":"10.9.0.1","Service":{"ID":"$new","Service":"$new","Port":80},'
@@ -29,6 +30,10 @@ DROP_HISTORY: Final = "DELETE /v1/operator/kv-history/$new/"
 PUT_VERSION: Final = "PUT /v1/kv/$new/key value-$count"
 DELETE_VERSION: Final = "DELETE /v1/kv/$new/key"
 LOGIN: Final = 'POST /v1/acl/login {"AuthMethod":"$method","BearerToken":"$jwt"}'
+INVITE: Final = 'PUT /v1/acl/invitation {"TTL":"1h"}'
+REVOKE_INVITATION: Final = "DELETE /v1/acl/invitation/$id"
+INVITE_LINK: Final = "PUT /v1/links/inbound/$new {}"
+REVOKE_LINK: Final = "DELETE /v1/links/inbound/$new"
 ACL_BODIES: Final = {
     "token": '{"Description":"$new","Policies":[{"Name":"$policy_name"}]}',
     "policy": '{"Name":"$new","Rules":"key \\"$new\\" { policy = \\"read\\" }"}',
@@ -42,7 +47,8 @@ row = HttpCase
 polled = partial(row, group=Group.AGENT)
 write = partial(row, group=Group.CROSSING)
 ours = partial(row, only_rostra=True)
-acl = partial(row, needs_acl=True, admin=True)
+acl = partial(row, needs=Access.ON, admin=True)
+secure = partial(row, needs=Access.SECURE, admin=True, only_rostra=True)
 
 
 def acl_record(kind: str) -> tuple[str, str]:
@@ -143,6 +149,7 @@ _AGENT: Final = (
     row("GET /v1/agent/self"),
     row("GET /v1/agent/host", admin=True),
     row("GET /v1/agent/members"),
+    row("GET /v1/agent/monitor", is_endless=True),
     row("GET /v1/agent/metrics"),
     row("GET /v1/agent/metrics?format=prometheus"),
     ours("GET /v1/agent/processes"),
@@ -183,6 +190,7 @@ _OPERATOR: Final = (
     row('PUT /v1/operator/keyring {"Key":"$gossip_key"}', admin=True),
     row(f'DELETE /v1/operator/keyring {{"Key":"{"A" * 43}="}}', admin=True),
     row("GET /v1/snapshot", admin=True),
+    ours("GET /v1/console/watch?list=services", admin=True, is_endless=True, expect="}\n"),
     ours("GET /"),
     ours("GET /v1/openapi.json"),
     ours("GET /v1/openapi.html"),
@@ -220,4 +228,47 @@ _ACL: Final = (
     acl(LOGIN, expect="SecretID", after=["DELETE /v1/acl/token/$id"], group=Group.CROSSING),
     acl("POST /v1/acl/logout", token="$secret", before=[LOGIN], group=Group.CROSSING),
 )
-CASES: Final = (*_CATALOG, *_KEYS, *_SESSIONS_AND_QUERIES, *_AGENT, *_OPERATOR, *_CONSOLE, *_ACL)
+_SECURE: Final = (
+    secure("GET /v1/connect/ca/roots"),
+    secure("GET /v1/agent/connect/ca/roots"),
+    secure("GET /v1/operator/secrets"),
+    secure("GET /v1/operator/secrets/holders"),
+    secure("PUT /v1/operator/secrets/export", is_read=True),
+    secure('PUT /v1/operator/secrets/backup-key {"Key":"$backup_key"}'),
+    secure("GET /v1/acl/invitations"),
+    secure(INVITE, after=[REVOKE_INVITATION]),
+    secure(REVOKE_INVITATION, before=[INVITE]),
+    secure("GET /v1/acl/nodes"),
+    secure('PUT /v1/acl/node/$agent {"Policies":[{"Name":"$policy_name"}]}'),
+    secure("GET /v1/links", expect="$new", before=[INVITE_LINK], after=[REVOKE_LINK]),
+    secure(INVITE_LINK, after=[REVOKE_LINK]),
+    secure(REVOKE_LINK, before=[INVITE_LINK]),
+)
+CASES: Final = (*_CATALOG, *_KEYS, *_SESSIONS_AND_QUERIES, *_AGENT, *_OPERATOR, *_CONSOLE, *_ACL, *_SECURE)
+BY_NAME: Final = {case.name: case for case in CASES}
+
+ENDS_AGENT: Final = "stops the agent"
+NEEDS_MEMBER: Final = "needs another member to remove for each request"
+NEEDS_SERVER: Final = "needs a second server"
+NEEDS_CLUSTER: Final = "needs a second cluster"
+NEEDS_PROVIDER: Final = "needs an OIDC provider and a user's browser"
+ONLY_ONCE: Final = "succeeds only once in the life of a cluster"
+RESTORES: Final = "replaces all data, so only the last row can do it: `rostra snapshot restore`"
+ROTATES: Final = "starts a rotation that must finish before the next one; the `rostra rotate` rows time whole rotations"
+REPLACES_TOKEN: Final = "replaces the management token that the other rows use"
+REASONS: Final = {
+    "PUT /v1/agent/leave": ENDS_AGENT,
+    "PUT /v1/agent/force-leave/{node}": NEEDS_MEMBER,
+    "DELETE /v1/acl/node/{node}": NEEDS_MEMBER,
+    "DELETE /v1/operator/raft/peer": NEEDS_SERVER,
+    "POST /v1/operator/raft/transfer-leader": NEEDS_SERVER,
+    "PUT /v1/links/outbound": NEEDS_CLUSTER,
+    "DELETE /v1/links/outbound/{link}": NEEDS_CLUSTER,
+    "POST /v1/acl/oidc/auth-url": NEEDS_PROVIDER,
+    "POST /v1/acl/oidc/callback": NEEDS_PROVIDER,
+    "PUT /v1/acl/bootstrap": ONLY_ONCE,
+    "PUT /v1/snapshot": RESTORES,
+    "PUT /v1/operator/secrets/gossip-key": ROTATES,
+    "PUT /v1/operator/secrets/authority": ROTATES,
+    "PUT /v1/operator/secrets/token": REPLACES_TOKEN,
+}

@@ -6,6 +6,7 @@ uses at rest in that time. The systems take turns. A row's figure is the median 
 
 import asyncio
 import itertools
+import math
 import resource
 import statistics
 import time
@@ -51,8 +52,8 @@ class Figures:
     cpu_us: list[float] = field(default_factory=list)
     response_bytes: int = 0
     error: str = ""
-    elapsed_s: float = 0.0
-    """For each request, in the latest sample."""
+    client_us: float = 0.0
+    """This process's CPU time for each request, in the latest sample."""
 
 
 type Measured = dict[tuple[str, str], Figures]
@@ -78,16 +79,28 @@ class Timer:
         self._sides = sides
         self._alone = mode == POLLED
         self._effort = effort
+        self._baselines: set[str] = set()
+        """The HTTP rows that only Consul gets, for the rows that are compared with them."""
         self.measured: Measured = defaultdict(Figures)
 
     async def run(self, cases: Sequence[Case]) -> Measured:
         """Reads come first, so that no write disturbs them."""
+        names = {case.name for case in cases}
+        baselines = {case.like.name: case.like for case in cases if case.like and case.like.name not in names}
+        self._baselines, cases = set(baselines), [*baselines.values(), *cases]
         reads = [case for case in cases if case.is_repeatable]
         if self._alone:
             await self._poll(reads)
         for case in [*(() if self._alone else reads), *(case for case in cases if not case.is_repeatable)]:
             for number, which in turns(len(self._sides), 1 + self._effort.rounds):
                 await self._sample(case, self._sides[which], is_warm_up=number == 0)
+        return self.measured
+
+    async def run_commands(self, cases: Sequence[Case]) -> Measured:
+        """A command starts a process, so it has no warm-up, and a third of the samples."""
+        for case in cases:
+            for _, which in turns(len(self._sides), math.ceil(self._effort.rounds / 3)):
+                await self._sample(case, self._sides[which], is_warm_up=False)
         return self.measured
 
     async def _poll(self, cases: Sequence[Case]) -> None:
@@ -106,7 +119,7 @@ class Timer:
                     await self._sample(case, side, is_warm_up=False)
 
     async def _sample(self, case: Case, side: Side, *, is_warm_up: bool) -> None:
-        if side.is_consul and (case.only_rostra or case.like):
+        if not self._is_wanted(case, side):
             return
         figures = self.measured[case.name, side.name]
         if figures.error:
@@ -114,20 +127,26 @@ class Timer:
         try:
             async with asyncio.timeout(SAMPLE_LIMIT_S):
                 cpu_us = await self._time(case, side, figures)
-        except (WrongResponse, OSError) as error:
+        except (WrongResponse, OSError, EOFError) as error:
             figures.error = LACKING if isinstance(error, Lacking) else str(error) or type(error).__name__
             figures.cpu_us.clear()
         else:
             figures.cpu_us += [] if is_warm_up else [cpu_us]
 
-    def _items(self, case: Case, side: Side, figures: Figures) -> list[Values]:
+    def _is_wanted(self, case: Case, side: Side) -> bool:
+        if side.is_consul:
+            return not (case.only_rostra or case.like)
+        return case.name not in self._baselines
+
+    def _items(self, case: Case, side: Side) -> list[Values]:
         """Returns the values of each different request of a sample. Rows use different records, as far as there are enough."""
-        count = min(URLS, side.catalog.variety(case.variables)) if case.is_repeatable else CONNECTIONS * (1 if self._alone else 2)
+        count = min(URLS, side.catalog.variety(case.variables)) if case.is_repeatable else CONNECTIONS
+        count = 1 if case.kind == "command" else count
         first = zlib.crc32(case.name.encode())
         return [side.catalog.values(first + number) for number in range(count)]
 
     async def _time(self, case: Case, side: Side, figures: Figures) -> float:
-        items = self._items(case, side, figures)
+        items = self._items(case, side)
         sizes: list[int] = []
 
         def calls(first: list[tuple[Call, Values]]) -> Iterator[tuple[Call, Values]]:
@@ -147,8 +166,9 @@ class Timer:
         async with prepared(case, side, items), case.connect(side, 1 if self._alone else CONNECTIONS) as connections:
             requests = calls([(case.call(side, values, alone=self._alone), values) for values in items])
             before_s = await _quiet_cpu_s(side) + _commands_cpu_s()
-            began = time.perf_counter()
+            began, own_s = time.perf_counter(), time.process_time()
             await all_of(map(send, connections))
+            figures.client_us = (time.process_time() - own_s) / len(sizes) * 1e6
             used_s = await _quiet_cpu_s(side) + _commands_cpu_s() - before_s
             idle_s = side.idle_share * (time.perf_counter() - began)
         figures.response_bytes = round(statistics.mean(sizes))
