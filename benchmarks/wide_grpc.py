@@ -78,8 +78,6 @@ class GrpcCase(Case):
             else:
                 call = channel.unary_stream(PATHS[self.method])(requests[0].SerializeToString(), metadata=metadata)
             parts, is_found = [], not wanted
-            if self.is_endless and is_found:
-                await call.initial_metadata()
             while not (self.is_endless and is_found) and (part := await call.read()) is not grpc.aio.EOF:
                 parts.append(part)
                 is_found = is_found or any(field.name == wanted for field, _ in response_type.FromString(part).ListFields())
@@ -97,10 +95,11 @@ def _channel(side: Side) -> Any:
 
 @cache
 def _descriptor(method: str) -> Any:
-    for package in (rostra.v1, rostra.standard):
-        for module in pkgutil.iter_modules(package.__path__):
-            importlib.import_module(f"{package.__name__}.{module.name}")
-    return descriptor_pool.Default().FindMethodByName(PATHS[method][1:].replace("/", "."))
+    for contracts in (rostra.v1, rostra.standard):
+        for module in pkgutil.iter_modules(contracts.__path__):
+            importlib.import_module(f"{contracts.__name__}.{module.name}")
+    package = "rostra.standard" if method.startswith("grpc.") else "rostra.v1"
+    return descriptor_pool.Default().FindMethodByName(f"{package}.{method.rpartition('.')[2].replace('/', '.')}")
 
 
 def message_types(method: str) -> tuple[type[Message], type[Message]]:
@@ -265,7 +264,6 @@ CASES: Final = (
     row("AgentService/Join", "PUT /v1/agent/join/$server_host", 'addresses: "$server_host"'),
     row("AgentService/Reload", "PUT /v1/agent/reload", has=""),
     row("AgentService/SetToken", "PUT /v1/agent/token/replication", 'type: "replication" secret: "$uuid"'),
-    stream("AgentService/StreamLogs", "GET /v1/agent/monitor", has=""),
     stream("EventService/WatchEvents", "GET /v1/event/list"),
     row("NodeService/ListProcesses", "GET /v1/agent/processes"),
     row("DnsService/Query", "", 'name: "consul.service.consul" type: "A"', has="answers"),
@@ -280,6 +278,7 @@ CASES: Final = (
 INTERNAL: Final = "only rostra's processes call it: the gRPC port does not offer it, and the rows that need it include its cost"
 REASONS: Final = {
     **{name: INTERNAL for name, path in PATHS.items() if ROWS[path].grpc_port is None},
+    "AgentService/StreamLogs": "sends nothing until the agent logs a line; its HTTP route has a row",
     "AgentService/Leave": http.ENDS_AGENT,
     "AgentService/ForceLeave": http.NEEDS_MEMBER,
     "AclService/RemoveAdmittedNode": http.NEEDS_MEMBER,

@@ -1,7 +1,7 @@
 """How the wide benchmark times a row: under a flood, and polled.
 
 A sample is the CPU time of all processes and threads of a system, from before the first request until it is quiet again, less what it
-uses at rest in that time. The systems take turns. A row's figure is the median of its samples.
+uses at rest in that time (at most half). The systems take turns. A row's figure is the median of its samples.
 """
 
 import asyncio
@@ -33,7 +33,9 @@ QUIET_SHARE: Final = 0.1
 QUIET_LIMIT_S: Final = 0.2
 IDLE_WINDOW_S: Final = 0.02
 IDLE_WINDOWS: Final = 50
-SAMPLE_LIMIT_S: Final = 60.0
+SAMPLE_LIMIT_S: Final = 30.0
+ENOUGH: Final = 2
+"""A costly row gets no further sample once it has used this many times the CPU time of ``rounds`` samples of ``seconds``."""
 LACKING: Final = "not in this version"
 
 
@@ -50,6 +52,8 @@ class Figures:
     """The samples of one row on one system."""
 
     cpu_us: list[float] = field(default_factory=list)
+    used_s: float = 0.0
+    """The CPU time of all these samples."""
     response_bytes: int = 0
     error: str = ""
     client_us: float = 0.0
@@ -122,31 +126,30 @@ class Timer:
         if not self._is_wanted(case, side):
             return
         figures = self.measured[case.name, side.name]
-        if figures.error:
+        if figures.error or (case.kind != "command" and figures.used_s > ENOUGH * self._effort.rounds * self._effort.seconds):
             return
         try:
             async with asyncio.timeout(SAMPLE_LIMIT_S):
-                cpu_us = await self._time(case, side, figures)
+                await self._time(case, side, Figures() if is_warm_up else figures, self._items(case, side, is_warm_up=is_warm_up))
         except (WrongResponse, OSError, EOFError) as error:
             figures.error = LACKING if isinstance(error, Lacking) else str(error) or type(error).__name__
             figures.cpu_us.clear()
-        else:
-            figures.cpu_us += [] if is_warm_up else [cpu_us]
 
     def _is_wanted(self, case: Case, side: Side) -> bool:
         if side.is_consul:
             return not (case.only_rostra or case.like)
         return case.name not in self._baselines
 
-    def _items(self, case: Case, side: Side) -> list[Values]:
+    def _items(self, case: Case, side: Side, *, is_warm_up: bool) -> list[Values]:
         """Returns the values of each different request of a sample. Rows use different records, as far as there are enough."""
         count = min(URLS, side.catalog.variety(case.variables)) if case.is_repeatable else CONNECTIONS
-        count = 1 if case.kind == "command" else count
+        if not case.is_repeatable and (is_warm_up or case.kind == "command"):
+            count = 1
         first = zlib.crc32(case.name.encode())
         return [side.catalog.values(first + number) for number in range(count)]
 
-    async def _time(self, case: Case, side: Side, figures: Figures) -> float:
-        items = self._items(case, side)
+    async def _time(self, case: Case, side: Side, figures: Figures, items: Sequence[Values]) -> None:
+        """Adds a sample to ``figures``."""
         sizes: list[int] = []
 
         def calls(first: list[tuple[Call, Values]]) -> Iterator[tuple[Call, Values]]:
@@ -172,7 +175,8 @@ class Timer:
             used_s = await _quiet_cpu_s(side) + _commands_cpu_s() - before_s
             idle_s = side.idle_share * (time.perf_counter() - began)
         figures.response_bytes = round(statistics.mean(sizes))
-        return max(used_s - idle_s, used_s / 2) / len(sizes) * 1e6
+        figures.used_s += used_s
+        figures.cpu_us.append(max(used_s - idle_s, used_s / 2) / len(sizes) * 1e6)
 
 
 async def _quiet_cpu_s(side: Side) -> float:
