@@ -78,6 +78,8 @@ class Case:
     """HTTP requests that undo each timed request."""
     admin: bool = False
     """Whether it needs the management token. Otherwise it has the application's."""
+    is_single: bool = False
+    """Whether a sample has only one request."""
     needs: Access = Access.OFF
     only_rostra: bool = False
     group: Group | None = None

@@ -32,6 +32,7 @@ class CommandCase(Case):
     _: KW_ONLY
     files: Mapping[str, str] = field(default_factory=dict)
     """The text of each file that it needs."""
+    is_single: bool = True
     first: Sequence[str] = ()
     """Commands that prepare it."""
     is_silent: bool = False

@@ -167,7 +167,7 @@ _AGENT: Final = (
     write(ADD_SERVICE, after=[REMOVE_SERVICE]),
     write(REMOVE_SERVICE, before=[ADD_SERVICE]),
     write("PUT /v1/agent/service/maintenance/$new?enable=true", before=[ADD_SERVICE], after=[REMOVE_SERVICE]),
-    write("PUT /v1/agent/maintenance?enable=false", admin=True),
+    write("PUT /v1/agent/maintenance?enable=true", admin=True, is_single=True, after=["PUT /v1/agent/maintenance?enable=false"]),
     write(ADD_CHECK, after=[REMOVE_CHECK]),
     write(REMOVE_CHECK, before=[ADD_CHECK]),
     write("PUT /v1/agent/check/pass/$check", expect="", is_read=True),

@@ -143,7 +143,7 @@ class Timer:
     def _items(self, case: Case, side: Side, *, is_warm_up: bool) -> list[Values]:
         """Returns the values of each different request of a sample. Rows use different records, as far as there are enough."""
         count = min(URLS, side.catalog.variety(case.variables)) if case.is_repeatable else CONNECTIONS
-        if not case.is_repeatable and (is_warm_up or case.kind == "command"):
+        if case.is_single or (is_warm_up and not case.is_repeatable):
             count = 1
         first = zlib.crc32(case.name.encode())
         return [side.catalog.values(first + number) for number in range(count)]
