@@ -1,11 +1,12 @@
 """How the wide benchmark times a row: under a flood, and polled.
 
 A sample is the CPU time of all processes and threads of a system, from before the first request until it is quiet again, less what it
-uses at rest in that time. The systems take turns. A row's figure is the median of its samples.
+uses at rest in that time (at most half). The systems take turns. A row's figure is the median of its samples.
 """
 
 import asyncio
 import itertools
+import math
 import resource
 import statistics
 import time
@@ -32,7 +33,9 @@ QUIET_SHARE: Final = 0.1
 QUIET_LIMIT_S: Final = 0.2
 IDLE_WINDOW_S: Final = 0.02
 IDLE_WINDOWS: Final = 50
-SAMPLE_LIMIT_S: Final = 60.0
+SAMPLE_LIMIT_S: Final = 30.0
+ENOUGH: Final = 2
+"""A costly row gets no further sample once it has used this many times the CPU time of ``rounds`` samples of ``seconds``."""
 LACKING: Final = "not in this version"
 
 
@@ -49,10 +52,12 @@ class Figures:
     """The samples of one row on one system."""
 
     cpu_us: list[float] = field(default_factory=list)
+    used_s: float = 0.0
+    """The CPU time of all these samples."""
     response_bytes: int = 0
     error: str = ""
-    elapsed_s: float = 0.0
-    """For each request, in the latest sample."""
+    client_us: float = 0.0
+    """This process's CPU time for each request, in the latest sample."""
 
 
 type Measured = dict[tuple[str, str], Figures]
@@ -78,16 +83,28 @@ class Timer:
         self._sides = sides
         self._alone = mode == POLLED
         self._effort = effort
+        self._baselines: set[str] = set()
+        """The HTTP rows that only Consul gets, for the rows that are compared with them."""
         self.measured: Measured = defaultdict(Figures)
 
     async def run(self, cases: Sequence[Case]) -> Measured:
         """Reads come first, so that no write disturbs them."""
+        names = {case.name for case in cases}
+        baselines = {case.like.name: case.like for case in cases if case.like and case.like.name not in names}
+        self._baselines, cases = set(baselines), [*baselines.values(), *cases]
         reads = [case for case in cases if case.is_repeatable]
         if self._alone:
             await self._poll(reads)
         for case in [*(() if self._alone else reads), *(case for case in cases if not case.is_repeatable)]:
             for number, which in turns(len(self._sides), 1 + self._effort.rounds):
                 await self._sample(case, self._sides[which], is_warm_up=number == 0)
+        return self.measured
+
+    async def run_commands(self, cases: Sequence[Case]) -> Measured:
+        """A command starts a process, so it has no warm-up, and a third of the samples."""
+        for case in cases:
+            for _, which in turns(len(self._sides), math.ceil(self._effort.rounds / 3)):
+                await self._sample(case, self._sides[which], is_warm_up=False)
         return self.measured
 
     async def _poll(self, cases: Sequence[Case]) -> None:
@@ -106,28 +123,33 @@ class Timer:
                     await self._sample(case, side, is_warm_up=False)
 
     async def _sample(self, case: Case, side: Side, *, is_warm_up: bool) -> None:
-        if side.is_consul and (case.only_rostra or case.like):
+        if not self._is_wanted(case, side):
             return
         figures = self.measured[case.name, side.name]
-        if figures.error:
+        if figures.error or (case.kind != "command" and figures.used_s > ENOUGH * self._effort.rounds * self._effort.seconds):
             return
         try:
             async with asyncio.timeout(SAMPLE_LIMIT_S):
-                cpu_us = await self._time(case, side, figures)
-        except (WrongResponse, OSError) as error:
+                await self._time(case, side, Figures() if is_warm_up else figures, self._items(case, side, is_warm_up=is_warm_up))
+        except (WrongResponse, OSError, EOFError) as error:
             figures.error = LACKING if isinstance(error, Lacking) else str(error) or type(error).__name__
             figures.cpu_us.clear()
-        else:
-            figures.cpu_us += [] if is_warm_up else [cpu_us]
 
-    def _items(self, case: Case, side: Side, figures: Figures) -> list[Values]:
+    def _is_wanted(self, case: Case, side: Side) -> bool:
+        if side.is_consul:
+            return not (case.only_rostra or case.like)
+        return case.name not in self._baselines
+
+    def _items(self, case: Case, side: Side, *, is_warm_up: bool) -> list[Values]:
         """Returns the values of each different request of a sample. Rows use different records, as far as there are enough."""
-        count = min(URLS, side.catalog.variety(case.variables)) if case.is_repeatable else CONNECTIONS * (1 if self._alone else 2)
+        count = min(URLS, side.catalog.variety(case.variables)) if case.is_repeatable else CONNECTIONS
+        if case.is_single or (is_warm_up and not case.is_repeatable):
+            count = 1
         first = zlib.crc32(case.name.encode())
         return [side.catalog.values(first + number) for number in range(count)]
 
-    async def _time(self, case: Case, side: Side, figures: Figures) -> float:
-        items = self._items(case, side, figures)
+    async def _time(self, case: Case, side: Side, figures: Figures, items: Sequence[Values]) -> None:
+        """Adds a sample to ``figures``."""
         sizes: list[int] = []
 
         def calls(first: list[tuple[Call, Values]]) -> Iterator[tuple[Call, Values]]:
@@ -147,12 +169,14 @@ class Timer:
         async with prepared(case, side, items), case.connect(side, 1 if self._alone else CONNECTIONS) as connections:
             requests = calls([(case.call(side, values, alone=self._alone), values) for values in items])
             before_s = await _quiet_cpu_s(side) + _commands_cpu_s()
-            began = time.perf_counter()
+            began, own_s = time.perf_counter(), time.process_time()
             await all_of(map(send, connections))
+            figures.client_us = (time.process_time() - own_s) / len(sizes) * 1e6
             used_s = await _quiet_cpu_s(side) + _commands_cpu_s() - before_s
             idle_s = side.idle_share * (time.perf_counter() - began)
         figures.response_bytes = round(statistics.mean(sizes))
-        return max(used_s - idle_s, used_s / 2) / len(sizes) * 1e6
+        figures.used_s += used_s
+        figures.cpu_us.append(max(used_s - idle_s, used_s / 2) / len(sizes) * 1e6)
 
 
 async def _quiet_cpu_s(side: Side) -> float:
