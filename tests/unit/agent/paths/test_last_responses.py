@@ -33,6 +33,10 @@ class Site:
         self.node, self.client, self.write = node, client, client.write
 
     async def fill(self):
+        async def has_management_token():
+            return await self.status("/v1/acl/policies?consistent") == 200
+
+        await until(has_management_token)
         for service in ({"ID": "web-1", "Name": "web"}, {"Name": "db"}):
             await self.write("/v1/agent/service/register", service | {"Check": {"TTL": "1h", "Status": "passing"}})
         self.policy = (await self.write("/v1/acl/policy", {"Name": "narrow", "Rules": RULES}))["ID"]
