@@ -52,6 +52,7 @@ class SmallHub:
     def __init__(self) -> None:
         self.leader = True
         self.hold_s = math.inf
+        self.writer = self
         self.outages = OutageRule(lambda: self.leader, lambda: self.barrier(Consistency.DEFAULT))
         self.failure: RostraError | None = None
         self.hold_barriers = False
@@ -303,6 +304,9 @@ class SmallAgent:
 
     async def list_refused(self, service_name: str = "") -> Sequence[RefusedEntry]:
         return ()
+
+    async def list_with_checks(self, **selection):
+        return await self.list_services(**selection), None
 
     async def list_checks(self, *, concerning: Sequence[str] = ()) -> Sequence[Check]:
         found = [self.checks[key] for key in sorted(self.checks)]

@@ -1,5 +1,5 @@
 """Builds the local service, which manages this node's services, runs their health checks, and runs the configured watches. The *hint* is a
-counter of changes to the service list, which lets a gateway detect them without a call.
+counter of changes to the services, checks and events, which lets a gateway detect them without a call.
 
 Needs:  the views of a catalog; gossip, for user events.
 Ports:  none.
@@ -52,13 +52,12 @@ def build(process: ProcessContext, members: GossipClient, views: Views, control:
     settings, hub = process.settings, views.hub
     reader = LimitedReader(hub, hub.callers, TOKEN.get) if settings.acl.enabled else hub
     hint = process.own_hint("local")
-    count_change = partial(hint.count_change, process.identity.id)
     role = LocalRole(
         node=process.node_record(settings),
         own=[consul_service(settings.ports.server)] if process.identity.server else [],
         settings=_settings(process, list(_build_sources(process, views, reader))),
         reader=reader,
-        writer=hub,
+        writer=hub.writer,
         agent=control,
         gossip=members,
         servers=MaintenanceClient(views.servers),
@@ -66,19 +65,18 @@ def build(process: ProcessContext, members: GossipClient, views: Views, control:
         rng=process.rng,
         tokens=process.tokens,
         callers=hub.callers,
-        population=hub.population,
+        population=views.upstreams.population,
         has_left=lambda: control.is_leaving,
-        on_service_change=count_change,
+        count_change=hint.count_change,
         before_sync=partial(wait_until_writable, process, hub) if process.identity.server else None,
         before_repair=None if process.wiring.is_here("gossip") else partial(_wait_for_own_turn, process, control.node.own, views),
         before_write=partial(_claim_generation, control.node.own),
     )
     control.node.own.has_unsent_failure = role.has_unsent_failure
-    hub.callers.listen(count_change)  # the service list is filtered by token, so changed permissions change it
-    count_change()
+    hub.callers.listen(hint.count_change)  # the lists are filtered by token, so changed permissions change them
     if process.tokens is not None:
         process.tokens.listen(role.permissions_changed)
-        process.tokens.listen(count_change)
+        process.tokens.listen(hint.count_change)
     process.reloader.register(process.node_record, apply=role.update_node)
     process.reloader.register(
         lambda new: new.discovery,
@@ -108,7 +106,7 @@ async def _wait_for_own_turn(process: ProcessContext, own: OwnProcess, views: Vi
     """Blocks while the node's entries in the catalog may belong to another local process."""
     if "local" in own.stores:
         await wait_for_successor(own.stores["local"])
-    await wait_while_replaced(process.wiring.channel("gossip"), own.describe(), own.stores, lambda: views.hub.is_on_fallback)
+    await wait_while_replaced(process.wiring.channel("gossip"), own.describe(), own.stores, lambda: views.hub.health.is_on_fallback)
 
 
 def _claim_generation(own: OwnProcess) -> None:
@@ -150,4 +148,4 @@ def _build_sources(process: ProcessContext, views: Views, reader: Reader) -> Ite
             node=identity.name, group=external.group, allow=external.allow, token=token_or_default(external.token), own_token=external.token
         )
         limited = LimitedReader(hub, hub.callers, TOKEN.get)  # its token applies even if this agent has no acl block
-        yield ExternalDriver(runner, state, limited, hub, ConsoleClient(views.servers), process.rng)
+        yield ExternalDriver(runner, state, limited, hub.writer, ConsoleClient(views.servers), process.rng)

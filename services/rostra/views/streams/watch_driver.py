@@ -25,7 +25,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from rostra.common.hints import HintReader, HintValue, read_scope
+from rostra.common.hints import COUNT_VALID_S, HintReader, HintValue, read_scope
 from rostra.common.loop.batching import ReturningClients
 from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.consistency import Consistency, Contact
@@ -49,6 +49,7 @@ from rostra.common.role_clients.messages import (
 )
 from rostra.common.role_clients.streams import GROUP_MESSAGES
 from rostra.common.role_clients.token_messages import TokenStates
+from rostra.common.rpc.hello import version_note
 from rostra.common.telemetry.clock_check import CLIENT_GRACE_S, ClockCheck
 from rostra.errors import NoLeader, NotReady, NotServed, PermissionDenied, Resync, RostraError
 from rostra.views import metrics
@@ -102,6 +103,8 @@ class WatchDriver:
         """Briefly delays the next barrier for clients that were just served, because they often send their next request immediately."""
         self.upstream = ""
         self.applied = AppliedIndex()
+        self.last_write_index = 0
+        """The highest log index of any write made by this process."""
         self.ready = False
         """Whether a server has reported its freshness, so that stale reads get a response."""
         self.fresh_until = math.inf
@@ -128,7 +131,7 @@ class WatchDriver:
         self.on_open: Callable[[WatchStream], None] = lambda stream: None
         """Called before a stream is used."""
         self.on_datacenters: Callable[[Sequence[Datacenter]], None] = lambda datacenters: None
-        """Called at each report."""
+        """Called at each report, with the datacenters that the server knows. The list is the same object until it changes."""
         self.check_cluster: Callable[[Upstream, str], None] = lambda upstream, cluster_id: None
         """Raises if a stream to this cluster must not be used. Called when the stream opens, and at each report."""
         self._contact = Contact()
@@ -235,6 +238,17 @@ class WatchDriver:
         """Returns the read index that consensus publishes on this host."""
         return None if self._hint is None else self._hint.mark(read_scope(self.subscriptions.cluster_id, self._contact.consensus_process))
 
+    def is_reporting(self) -> bool:
+        """Whether the server has sent a heartbeat recently, so that it does not hang. The caller counts as a request, because an idle hub
+        gets few heartbeats."""
+        self.activity.mark_used()
+        return self._stream is not None and self._loop.time() < self._reported_at + COUNT_VALID_S
+
+    def current_version(self) -> HintValue | None:
+        """Returns the read index on this host, if the server is known to have applied it. Even its stale reads are then up to date."""
+        mark = self.read_hint()
+        return mark if mark and self.is_reporting() and mark[1] <= max(self._contact.applied_index, self.applied.index) else None
+
     @property
     def can_read_fresh_without_barrier(self) -> bool:
         """Whether a one-shot read can be fresh without a separate barrier. That needs a healthy server: only barriers wait for a leader,
@@ -316,6 +330,10 @@ class WatchDriver:
         if not self._contact.known_leader:
             return NoLeader()
         return NotServed("the leader did not respond in time")
+
+    def not_ready_error(self) -> NotReady:
+        """Returns the error for a stale read of data that this process does not have."""
+        return NotReady(f"no catalog has answered yet{version_note(self.no_leader_error())}")
 
     async def run(self) -> None:
         """Keeps a stream open until cancelled. Then all waiting requests fail."""
