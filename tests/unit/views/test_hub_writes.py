@@ -98,7 +98,7 @@ async def test_a_write_does_not_wait_for_a_message_behind_the_one_that_is_on_its
     index = await hub.writer.write(registration("n1"))
     monkeypatch.setattr(writer_module, "WATCH_MESSAGE_WAIT_S", 60.0)
     arrives = iter([False, False, False, True])
-    monkeypatch.setattr(hub, "is_visible", lambda _: next(arrives))
+    monkeypatch.setattr(hub.writer, "is_visible", lambda _: next(arrives))
     async with asyncio.timeout(60):
         await hub.writer.wait_until_visible(index + 1)
 

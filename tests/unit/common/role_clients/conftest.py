@@ -94,7 +94,15 @@ class World:
         self.hub = Hub(FixedUpstreams([Upstream("here", channel)]), IDENTITY, hold_s=60.0, in_process_writer=writer)
         node = Node("n1", "127.0.0.1", IDENTITY.id, tagged_addresses("127.0.0.1"))
         self.local_role = LocalRole(
-            node, [consul_service(8300)], LocalSettings(), self.hub, self.hub, self.control, self.gossip, MaintenanceClient(channel), rng
+            node,
+            [consul_service(8300)],
+            LocalSettings(),
+            self.hub,
+            self.hub.writer,
+            self.control,
+            self.gossip,
+            MaintenanceClient(channel),
+            rng,
         )
         self.dns_role = DnsRole(self.hub, DnsSettings(port=0))
         self.catalog = ListingClient(channel)
