@@ -18,7 +18,7 @@ ROLES = ("gossip", "consensus", "catalog", "dns", "local", "gateway")
 CORES = {
     "common": "access/* filters/* model/* backup/* agent_api/guard agent_api/rules",
     "agent": "layout/identity_rules",
-    "views": "barriers failover/core failover/preference view",
+    "views": "barriers failover/core failover/preference read_rules view",
     "gossip": "wire/* swim/* serf/* core effects",
     "consensus": "core/*",
     "catalog": "store/* core/* acl/writes acl/copies acl/first_token acl/expired_tokens serving/idle_commands "

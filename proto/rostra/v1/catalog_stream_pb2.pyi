@@ -1543,6 +1543,7 @@ class Contact(_message.Message):
     NEXT_WITHIN_MS_FIELD_NUMBER: _builtins.int
     CLOCK_MS_FIELD_NUMBER: _builtins.int
     CONSENSUS_PROCESS_FIELD_NUMBER: _builtins.int
+    SMALL_LISTS_FIELD_NUMBER: _builtins.int
     known_leader: _builtins.bool
     """Whether it knows a leader."""
     last_contact_ms: _builtins.int
@@ -1563,6 +1564,10 @@ class Contact(_message.Message):
     """Its wall clock, in Unix milliseconds; 0: not reported."""
     consensus_process: _builtins.str
     """The process_id in the Hello of its consensus process; empty if that has none, or is not connected."""
+    small_lists: _builtins.int
+    """A bit for each list for which ListTopic would return is_small. From the lowest: nodes, service names, instances, all checks, and the
+    passing, warning and critical checks.
+    """
     def __init__(
         self,
         *,
@@ -1576,10 +1581,11 @@ class Contact(_message.Message):
         next_within_ms: _builtins.int = ...,
         clock_ms: _builtins.int = ...,
         consensus_process: _builtins.str = ...,
+        small_lists: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "caught_up", b"caught_up", "clock_ms", b"clock_ms", "consensus_process", b"consensus_process", "hindrance", b"hindrance", "known_leader", b"known_leader", "last_contact_ms", b"last_contact_ms", "leader", b"leader", "leader_address", b"leader_address", "next_within_ms", b"next_within_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "caught_up", b"caught_up", "clock_ms", b"clock_ms", "consensus_process", b"consensus_process", "hindrance", b"hindrance", "known_leader", b"known_leader", "last_contact_ms", b"last_contact_ms", "leader", b"leader", "leader_address", b"leader_address", "next_within_ms", b"next_within_ms", "small_lists", b"small_lists"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -12,13 +12,11 @@ from msgspec import Struct
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Topic
 from rostra.errors import RostraError
+from rostra.views import read_rules
 from rostra.views.barriers import Barrier
 from rostra.views.limits import DEFAULT_LIMITS
 from rostra.views.reader import BarrierReader
-from rostra.views.subscriptions.table import MAX_ONE_SHOT_READS
 
-FRESH_LOOKUPS: Final = MAX_ONE_SHOT_READS + 1
-"""The number of lookups that would go to the catalog without preloading: the one-shot reads, and the one that starts a subscription."""
 MAX_NAMES: Final = 65_536
 """The most names that are counted. Further names always count as new. The limit is needed because a node list that is not preloaded also
 serves lookups of names that do not exist."""
@@ -42,7 +40,7 @@ class FirstLookups:
     def is_popular(self, topic: Topic, now: float) -> bool:
         """Whether the name has had its first lookups. If so, resets its idle time."""
         lookups = self._lookups.get(topic)
-        if lookups is None or lookups.count < FRESH_LOOKUPS or now - lookups.last_at >= DEFAULT_LIMITS.idle_s:
+        if lookups is None or read_rules.lookup_must_be_fresh(lookups.count + 1) or now - lookups.last_at >= DEFAULT_LIMITS.idle_s:
             return False
         lookups.last_at = now
         return True

@@ -10,6 +10,7 @@ In data flow order, from the catalog to a reader:
 ``subscriptions``  the topics on the Watch stream; each fills a ``view``
 ``one_shot_view``  the result of a read without a subscription, which replaces a view until the name is read again
 ``barriers``       many reads share one proof of freshness; ``applied_index`` waits until a log index is applied
+``read_rules``     whether a view or the catalog serves a read
 ``reads``          finds the view for a read, and serves the reads that must wait
 ``outages``        fails those reads if no leader confirms the views
 ``access``         what each token may see and do

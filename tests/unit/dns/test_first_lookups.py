@@ -2,7 +2,10 @@
 
 from rostra.common.model.topics import Topic, TopicKind
 from rostra.dns import first_lookups
-from rostra.dns.first_lookups import FRESH_LOOKUPS, FirstLookups
+from rostra.dns.first_lookups import FirstLookups
+from rostra.views.read_rules import CATALOG_READS
+
+FRESH_LOOKUPS = CATALOG_READS + 1
 
 ONE, TWO = (Topic(TopicKind.NODE, name) for name in ("one", "two"))
 

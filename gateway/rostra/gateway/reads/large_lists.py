@@ -3,9 +3,9 @@
 
 Each page is rendered and sent before the next is fetched. A short result is sent as an ordinary response with ``Content-Length``.
 
-A *large* topic gets its view on its second read. A *very large* one gets it only after several reads, because building the view costs as
-much as they do. A ``Read`` is a prepared request; its ``results.index`` is 0 until views have served it. A ``Listing`` describes how to
-read its list from the catalog. A ``Row`` holds encoded JSON, and the name of its node for ``?near``.
+``rostra.views.read_rules`` decides when a *large* or *very large* list gets a view. A ``Read`` is a prepared request; its ``results.index``
+is 0 until views have served it. A ``Listing`` describes how to read its list from the catalog. A ``Row`` holds encoded JSON, and the name
+of its node for ``?near``.
 """
 
 from collections import OrderedDict
@@ -15,15 +15,14 @@ from itertools import islice
 from typing import Final
 
 from rostra.common.loop.time_slices import start_request
-from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.selections import ListedTopic
 from rostra.common.model.topics import Topic
-from rostra.errors import NoRoomForView, NotReady, RostraError, ViewLate, ViewLoading
 from rostra.gateway.http.compression import GZIP, compressed_stream
 from rostra.gateway.http.encoding import indent_json
 from rostra.gateway.http.response import JSON, VARY, Header, HttpResponse, StreamedResponse, json_response
 from rostra.gateway.reads.lookup import Listing, Row, Views
 from rostra.gateway.reads.read import Read
+from rostra.views import read_rules
 
 CHUNK_BYTES: Final = 64 * 1024
 """Rows are collected into a chunk until it reaches this size. Each chunk is sent in one call."""
@@ -45,16 +44,18 @@ class ReadHistory:
         self._is_very_large: OrderedDict[Topic, bool] = OrderedDict()
         """For each topic that was read, whether it is very large."""
 
-    def __contains__(self, read: Read) -> bool:
-        """Whether this read should be served without a view. A blocking query needs a view, and so does a stale read, which must work
-        during an outage."""
-        if read.results.index or read.options.index or read.consistency is Consistency.STALE or read.lookup.listing is None:
+    def may_skip_view(self, read: Read) -> bool:
+        """Whether the catalog may have to serve this read, because it is of a large list that has no view yet."""
+        if read.lookup.listing is None or read_rules.list_needs_view(
+            read.consistency, blocks=read.options.index > 0, has_used_view=read.results.index > 0
+        ):
             return False
-        return self.may_skip_view(read.topics[0]) and self._may_be_large(read.topics[0])
+        return not self.gets_view(read.topics[0]) and self._may_be_large(read.topics[0])
 
-    def may_skip_view(self, topic: Topic) -> bool:
-        """Whether the topic was never read, or is very large."""
-        return self._is_very_large.get(topic, True)
+    def gets_view(self, topic: Topic, waiting_reads: int = 0) -> bool:
+        """Whether the next read of the topic uses a view. ``waiting_reads`` is the number of lists that wait for the catalog."""
+        is_very_large = self._is_very_large.get(topic)
+        return read_rules.list_gets_view(was_read=is_very_large is not None, is_very_large=bool(is_very_large), waiting_reads=waiting_reads)
 
     def set_very_large(self, topic: Topic, *, is_very_large: bool) -> None:
         self.record(topic)
@@ -68,12 +69,6 @@ class ReadHistory:
         self._is_very_large.setdefault(topic, False)
         if len(self._is_very_large) > MAX_TOPICS:
             self._is_very_large.popitem(last=False)
-
-
-def may_be_size_error(error: RostraError, consistency: Consistency, contact: Contact) -> bool:
-    """Whether a read may have failed only because its views are large: there is no memory for them, or they did not load in time."""
-    is_late = isinstance(error, NotReady) and consistency is Consistency.STALE and contact.is_healthy
-    return is_late or isinstance(error, NoRoomForView | ViewLoading | ViewLate)
 
 
 def needs_streamed_indent(read: Read) -> bool:

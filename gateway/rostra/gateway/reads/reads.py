@@ -51,7 +51,6 @@ from rostra.gateway.reads.large_lists import (
     ReadHistory,
     catalog_rows,
     list_response,
-    may_be_size_error,
     needs_streamed_indent,
     view_rows,
     with_completion_callback,
@@ -60,8 +59,9 @@ from rostra.gateway.reads.lookup import Listing, Lookup, Match, Views
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.resultsets import EncodedResponse, ResultSet, ResultSets
 from rostra.gateway.reads.slices import SlicedRenderer, is_quick
-from rostra.gateway.reads.view_warmup import READS_PER_VIEW, ViewWarmup
+from rostra.gateway.reads.view_warmup import ViewWarmup
 from rostra.gateway.settings import GatewaySettings
+from rostra.views import read_rules
 from rostra.views.access.callers import EVERYBODY, TokenPermissions
 from rostra.views.barriers import Barrier
 from rostra.views.reader import BarrierReader, Reading
@@ -155,7 +155,7 @@ class Reads:
         self.reader = reader
         self.query_slots = QuerySlots(settings.limits.blocked_queries)
         self.read_history = ReadHistory(lists.may_be_large)
-        """Which topics were read before. ``read in read_history`` means that the read should be served without a view."""
+        """Which topics were read before."""
         self._lists = lists
         self._coordinates = coordinates
         self._settings = settings
@@ -212,22 +212,22 @@ class Reads:
                 reading = await self._block(read)
             return await self._finish(read, reading)
         except RostraError as error:
-            is_large = may_be_size_error(error, read.consistency, self.reader.contact)
+            is_large = read_rules.may_be_size_error(error, read.consistency, self.reader.contact)
             return (is_large and await self.serve_without_views(read, may_block=may_block)) or self.failed_response(error)
 
     async def serve_first_read(self, read: Read, view_read: Read | None = None) -> HttpResponse | StreamedResponse | None:
         """Serves the first read of a large list from the catalog, without a view, and also later reads while a very large list has no view
         yet. Returns None if the views must serve the read. ``view_read`` names the views to build, if they are not those of ``read``."""
         view_read = view_read or read
-        if read not in self.read_history or self._warmup.is_ready(view_read):
+        if not self.read_history.may_skip_view(read) or self._warmup.is_ready(view_read):
             return None
-        # Building a view costs about as much as ``READS_PER_VIEW`` reads without one.
-        if self._catalog_reads >= READS_PER_VIEW and self.read_history.was_read(read.topics[0]):
+        if self.read_history.gets_view(read.topics[0], self._catalog_reads):
             return None  # a burst is served sooner by one view
         assert read.lookup.listing is not None
         listing = read.lookup.listing()
         self.read_history.record(read.topics[0])
-        found = await self._select_if_large(read, listing) if self.reader.contact.is_healthy else None
+        is_requested = read_rules.list_is_requested(listing.selection, self.reader.contact, is_remote=self._lists.is_remote)
+        found = await self._select_if_large(read, listing) if is_requested else None
         is_very_large = found is not None and self._lists.is_very_large(listing.selection)
         self.read_history.set_very_large(read.topics[0], is_very_large=is_very_large)
         if found is None:

@@ -11,10 +11,9 @@ from msgspec import Struct
 from rostra.errors import RostraError
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.slices import SlicedRenderer
+from rostra.views import read_rules
 from rostra.views.reader import BarrierReader
 
-READS_PER_VIEW: Final = 8
-"""Building a view costs about as much as this many reads without one."""
 MAX_LISTS: Final = 4096
 
 
@@ -26,8 +25,7 @@ class _ListState(Struct):
 
 
 class ViewWarmup:
-    """Tracks very large lists. A view is built after ``READS_PER_VIEW`` reads. With a remote catalog, it is also built as soon as a query
-    is repeated, because the view then takes load off the servers, and serves stale reads during an outage."""
+    """Counts the reads of very large lists, and builds their views when ``read_rules`` says so."""
 
     def __init__(self, reader: BarrierReader, slices: SlicedRenderer, *, is_remote: bool) -> None:
         self._reader = reader
@@ -55,7 +53,7 @@ class ViewWarmup:
             return
         is_repeated = hash(query) in found.queries
         found.queries.append(hash(query))
-        if (is_repeated and self._is_remote) or len(found.queries) >= READS_PER_VIEW:
+        if read_rules.background_view_is_due(len(found.queries), is_repeated=is_repeated, is_remote=self._is_remote):
             found.queries.clear()
             self._start(read, found)
 

@@ -58,8 +58,8 @@ class FastPath:
         self._log = log
         self._date = date
         self._left_to_views: set[bytes] = set()
-        """Names of services and nodes that were read before, and are now served from views. Trying the fast path again would only slow them
-        down."""
+        """Names of services and nodes for which ``read_name_now`` has declined, usually because they were read before. Trying the fast path
+        again would only slow them down."""
 
     def decide(self, head: Head, varying: Sequence[str]) -> CachedDecision | None:
         """Returns the decision for all requests that differ from this one only in the name and in the values of the ``varying`` headers.

@@ -30,12 +30,12 @@ from rostra.common.tracing.steps import TRACES, is_recording
 from rostra.errors import PermissionDenied, RostraError
 from rostra.gateway.api.kv.key_requests import key_if_clean
 from rostra.gateway.http.response import HttpResponse
-from rostra.gateway.reads.large_lists import may_be_size_error
 from rostra.gateway.reads.reads import Reads
 from rostra.gateway.reads.slices import SMALL_VIEW_ENTRIES
 from rostra.gateway.reads.templates import MAX_NAME_LENGTH, KeyReadTemplate, NameReadTemplate, ReadTemplate
 from rostra.gateway.server.router import Head
 from rostra.views import one_shot_view as first
+from rostra.views import read_rules
 from rostra.views.access.callers import EVERYBODY, RecoveryPermissions, TokenPermissions
 from rostra.views.metrics import count_request
 from rostra.views.reader import Reading
@@ -46,8 +46,6 @@ MAX_KEYS: Final = 1024
 MAX_KEY_BYTES: Final = 512 * 1024
 """Maximum bytes of all keys and tokens in one call."""
 MAX_COUNTED_KEYS: Final = 2048
-MAX_KEY_VIEW_BYTES: Final = 2048
-"""A key that is larger than this, including its value, gets no view."""
 
 
 class PendingRequest(Protocol):
@@ -112,15 +110,13 @@ class SmallReads:
     # A service or node
 
     def read_name_now(self, template: NameReadTemplate, name: str, secret: str, permissions: TokenPermissions) -> HttpResponse | None:
-        """Returns the response to the first read of a service or node, if the catalog in this process can serve it synchronously. A stale
-        read is left to the views: they may lag behind the catalog, and a later read must not return an older state."""
+        """Returns the response to the first read of a service or node, if the catalog in this process can serve it synchronously."""
         in_process, read_history = self._in_process, self._reads.read_history
         # The third field, the token's *visible set*, identifies which records the token may read.
         topic = Topic(template.kind, name, permissions.visible.get(template.kind, ""))
         if (
             in_process is None
-            or read_history.was_read(topic)
-            or template.consistency is Consistency.STALE
+            or not read_rules.name_is_read_directly(template.consistency, was_read=read_history.was_read(topic))
             or not self._can_skip_view(template, topic, permissions)
         ):
             return None
@@ -178,7 +174,7 @@ class SmallReads:
             cycle.fail(error)
 
     def _fail_name(self, cycle: PendingRequest, template: NameReadTemplate, error: RostraError) -> None:
-        if may_be_size_error(error, template.consistency, self._reader.contact):
+        if read_rules.may_be_size_error(error, template.consistency, self._reader.contact):
             cycle.serve_in_task()
         else:
             cycle.send(self._reads.failed_response(error))
@@ -186,18 +182,17 @@ class SmallReads:
     # Keys
 
     def is_repeated(self, head: Head, template: KeyReadTemplate) -> bool:
-        """Whether to read a key from a view. Like a service, a key gets a view on its third read, but only while a barrier (the check that
-        the view is up to date) needs no message to a server."""
+        """Whether to read a key from a view. Only while a barrier (the check that the view is up to date) needs no message to a server."""
         if not self._read_counts or template.is_list or template.consistency is not Consistency.DEFAULT:
             return False
-        return self._read_counts.get(key_if_clean(head.raw_path), 0) >= 2 and self._read_hint() is not None
+        return read_rules.key_gets_view(self._read_counts.get(key_if_clean(head.raw_path), 0) + 1) and self._read_hint() is not None
 
     def _count_reads(self, keys: Sequence[object], found: FoundKeys) -> None:
         if len(self._read_counts) >= MAX_COUNTED_KEYS:
             self._read_counts.clear()
         for key, result in zip(keys, found.keys, strict=False):
             reads = self._read_counts.pop(key, 0)
-            if result and result.record and len(result.record.key) + len(result.record.value) <= MAX_KEY_VIEW_BYTES:
+            if result and result.record and read_rules.key_fits_view(len(result.record.key) + len(result.record.value)):
                 self._read_counts[key] = reads + 1
 
     def read_keys_now(self, template: KeyReadTemplate, name: bytes, secret: str) -> HttpResponse | None:

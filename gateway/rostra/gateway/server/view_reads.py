@@ -14,11 +14,11 @@ from msgspec import Struct
 from rostra.common.model.consistency import Consistency
 from rostra.errors import PermissionDenied, RostraError
 from rostra.gateway.http.response import KEEP_ALIVE
-from rostra.gateway.reads.large_lists import may_be_size_error
 from rostra.gateway.reads.parking import ParkedQuery
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.slices import can_park, has_turn, is_quick
 from rostra.gateway.server.reply import ResponseWriter
+from rostra.views import read_rules
 from rostra.views.access.callers import EVERYBODY, TokenPermissions
 from rostra.views.barriers import Barrier
 from rostra.views.reader import Reading
@@ -44,7 +44,7 @@ class ViewRead(Struct, eq=False):
         if read.options.max_stale_s:
             read = self._read = read.with_staleness_limit(listener.reads.reader.contact)
         # Sorting by distance needs a task. So does the first read of a large list, which the catalog serves without a view.
-        if read.near or (not read.results.index and read in listener.reads.read_history):
+        if read.near or (not read.results.index and listener.reads.read_history.may_skip_view(read)):
             self._fall_back(may_block=self._may_block)
         elif read.consistency is not Consistency.STALE:
             # The reads of one loop iteration share a barrier. The batch then calls ``write`` or ``on_barrier``.
@@ -70,6 +70,11 @@ class ViewRead(Struct, eq=False):
             self._stop_listening = None
 
     @property
+    def prepared(self) -> tuple[Read, TokenPermissions]:
+        """The read, and the permissions for which it was prepared."""
+        return self._read, self._permissions
+
+    @property
     def is_parked(self) -> bool:
         """Whether the request waits for its response to change."""
         return self._parked is not None
@@ -86,7 +91,7 @@ class ViewRead(Struct, eq=False):
         read, reads = self._read, self._reply.listener.reads
         if not isinstance(error, RostraError):
             self._reply.fail(error)
-        elif read.lookup.listing and may_be_size_error(error, read.consistency, reads.reader.contact):
+        elif read.lookup.listing and read_rules.may_be_size_error(error, read.consistency, reads.reader.contact):
             self._fall_back(may_block=self._may_block)
         else:
             self._reply.send(reads.failed_response(error))

@@ -181,5 +181,5 @@ def _response(send: Send | SendTokens, stamp_of: Callable[[int], int]) -> catalo
             message.contact.leader, message.contact.leader_address = contact.leader, contact.leader_address
             message.contact.caught_up, message.contact.next_within_ms = contact.caught_up, contact.next_within_ms
             message.contact.clock_ms, message.contact.hindrance = clock_for_clients_ms(), contact.barrier_problem
-            message.contact.consensus_process = contact.consensus_process
+            message.contact.consensus_process, message.contact.small_lists = contact.consensus_process, contact.small_lists
     return message

@@ -607,7 +607,11 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         contact = self._leadership.contact(self._driver.state.applied_index)
         unavailable_reason = self._reads.local_problem() or self._connectivity_problem(contact)
         return replace(
-            contact, caught_up=self._was_fresh, barrier_problem=unavailable_reason, consensus_process=self._reads.consensus_process
+            contact,
+            caught_up=self._was_fresh,
+            barrier_problem=unavailable_reason,
+            consensus_process=self._reads.consensus_process,
+            small_lists=self.lists.small_lists(),
         )
 
 

@@ -21,7 +21,7 @@ from rostra.common.model.conditions import Conditions
 from rostra.common.model.packed_instances import LAYOUT, pack_page
 from rostra.common.model.proto import consistency_from_proto
 from rostra.common.model.proto_topics import entry_to_proto
-from rostra.common.model.selections import SMALL_TOPIC_ENTRIES, FilterFields, Page, Selection
+from rostra.common.model.selections import LISTS, SMALL_TOPIC_ENTRIES, FilterFields, Page, Selection
 from rostra.common.model.topics import Entry, Topic, TopicKind, node_key
 from rostra.errors import BadRequest
 from rostra.v1.catalog_stream_pb2 import ListTopicRequest, ListTopicResponse
@@ -34,6 +34,11 @@ class TopicLists(Servicer):
     def __init__(self, parts: CatalogParts) -> None:
         super().__init__(parts)
         self.large_reads = LargeReads(parts)
+
+    def small_lists(self) -> int:
+        """Returns ``Contact.small_lists``, which saves clients the call that would only return ``is_small``."""
+        counts = map(self.large_reads.count_records, LISTS)
+        return sum(1 << position for position, count in enumerate(counts) if count <= SMALL_TOPIC_ENTRIES)
 
     @stream_in_any_datacenter(CatalogStreamServiceStub)
     async def ListTopic(self, request: ListTopicRequest, context: Any) -> AsyncIterator[ListTopicResponse]:  # noqa: N802

@@ -44,6 +44,8 @@ class Contact(Struct, frozen=True):
     barrier_problem: str = ""
     consensus_process: str = ""
     """The ID of the consensus process whose hint (its read index in shared memory) is valid for this catalog, if any."""
+    small_lists: int = 0
+    """A bit for each of ``rostra.common.model.selections.LISTS`` that has at most ``SMALL_TOPIC_ENTRIES`` records."""
 
     @property
     def is_healthy(self) -> bool:

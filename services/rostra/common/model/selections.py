@@ -10,7 +10,7 @@ from msgspec import Struct
 from rostra.common.model.conditions import NO_CONDITIONS, Conditions
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.key_responses import KeyPrefix, ListedKeys
-from rostra.common.model.topics import Topic
+from rostra.common.model.topics import ANY_CHECKS, NODES, SERVICES_WITH_INSTANCES, Topic, TopicKind
 
 type Page = Sequence[Any]
 """A page of records of one type, which depends on the topic: ``Node``, ``ServiceSummary``, ``ServiceInstance`` or ``Check``."""
@@ -41,6 +41,16 @@ class Selection(Struct, frozen=True):
     """Whether nodes and services are translated to their WAN addresses, before the filter is applied."""
     with_checks: bool = True
     """Whether the reader needs the checks of instances."""
+
+
+LISTS: Final = (
+    Selection(NODES),
+    Selection(SERVICES_WITH_INSTANCES),
+    Selection(SERVICES_WITH_INSTANCES, fields=FilterFields.CATALOG_SERVICE),
+    Selection(ANY_CHECKS),
+    *(Selection(Topic(TopicKind.CHECKS, state)) for state in ("passing", "warning", "critical")),
+)
+"""The lists of the whole catalog. The position of each is its bit in ``Contact.small_lists``, so new ones must be appended."""
 
 
 class ListedTopic(Struct, frozen=True):

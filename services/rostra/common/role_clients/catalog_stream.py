@@ -417,4 +417,5 @@ def _contact(message: catalog_stream_pb2.Contact) -> Contact:
         clock_ms=message.clock_ms,
         barrier_problem=message.hindrance,
         consensus_process=message.consensus_process,
+        small_lists=message.small_lists,
     )

@@ -1,4 +1,4 @@
-"""Decides when lookups of single nodes are served from the list of all nodes (docs/design/dns.md#node-names). Does no I/O.
+"""Serves lookups of single nodes from the list of all nodes (docs/design/dns.md#node-names). Does no I/O.
 
 Each lookup normally costs a request to the server, whose response is cached for outages. After many distinct names, it is cheaper to
 subscribe to the list. But a list that the hub has released is not served during an outage. So the list stays *pinned* (protected from
@@ -13,13 +13,10 @@ from typing import Final
 
 from rostra.common.model.topics import Topic, TopicKind
 from rostra.errors import Busy
+from rostra.views import read_rules
 from rostra.views.subscriptions.subscription import TopicSubscription
 from rostra.views.subscriptions.table import Subscriptions
 
-MIN_NAMES: Final = 32
-"""The list is never subscribed for fewer distinct names than this."""
-NODES_PER_NAME: Final = 8
-"""One lookup at the server costs about as much as this many entries of the list."""
 BATCH_SIZE: Final = 32
 """Maximum number of names that are fetched at a time before a list is released. Other reads wait behind no more than these."""
 
@@ -58,7 +55,7 @@ class NodeNames:
 
     def _count(self, topic: Topic, name: str, now: float) -> None:
         self._looked_up_at[name] = now
-        if len(self._looked_up_at) >= MIN_NAMES and len(self._looked_up_at) * NODES_PER_NAME >= self._population():
+        if read_rules.node_list_gets_view(len(self._looked_up_at), self._population()):
             self._looked_up_at.clear()
             with suppress(Busy):  # without room for the list, each name is still requested separately
                 self._subscriptions.get_or_add(topic, now)

@@ -19,13 +19,13 @@ A topic's *visible set* names what its readers may see. Any ACL token with that 
 
 from collections import deque
 from collections.abc import Callable, Container, Iterator
-from typing import Final
 
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.log_position import FollowedLog, LogPosition, Relation
 from rostra.common.model.topics import NAMED, NODES, SERVICES, Entry, Topic, TopicKind, weight
 from rostra.common.role_clients.messages import ALL_MARKS, Delta, Ended, KeptNotice, Resumed, SnapshotPart, Subscribe, Unsubscribe
 from rostra.errors import Busy, PermissionDenied, Resync, UnknownToken
+from rostra.views import read_rules
 from rostra.views.barriers import Barrier
 from rostra.views.limits import DEFAULT_LIMITS
 from rostra.views.one_shot_view import OneShotView, estimate_response_size
@@ -36,12 +36,6 @@ from rostra.views.subscriptions.outbox import Outbox
 from rostra.views.subscriptions.response_cache import MAX_MISSING, ResponseCache
 from rostra.views.subscriptions.subscription import EVERYTHING, TopicSubscription
 from rostra.views.view import View
-
-MAX_ONE_SHOT_READS: Final = 2
-"""A name gets this many one-shot reads before it is subscribed. One lookup by an application may cause two: for IPv4 and for IPv6."""
-MANY_READERS: Final = 8
-"""A nonexistent name with this many waiting reads is subscribed despite ``MAX_MISSING``. Otherwise each new read would discard the response
-in flight."""
 
 
 class Subscriptions:
@@ -126,14 +120,15 @@ class Subscriptions:
         if found is None or (found.is_one_shot and found.subscribed_seq):
             found = self._add(topic, now)
             found.one_shot_count = 1 if now - found.last_used >= self._idle_s else found.one_shot_count + 1
-            is_missing = not len(found.view) and found.pins < MANY_READERS
-            once = (
-                found.one_shot_count <= MAX_ONE_SHOT_READS
-                or (is_missing and self._missing_subscribed >= MAX_MISSING)
-                or self.history.unconfirmed_index > 0
+            is_missing = not len(found.view)
+            subscribes = read_rules.name_gets_view(
+                found.one_shot_count,
+                waiting_reads=found.pins,
+                is_missing_and_no_room=is_missing and self._missing_subscribed >= MAX_MISSING,
+                server_lags=self.history.unconfirmed_index > 0,
             )
-            self._missing_subscribed += is_missing and not once
-            self._request(found, once=once)
+            self._missing_subscribed += is_missing and subscribes
+            self._request(found, once=not subscribes)
         found.last_used, found.consistency = now, consistency
         return found
 

@@ -7,7 +7,7 @@ import dns.message
 import pytest
 from msgspec.structs import replace
 
-from rostra.views.reads.node_names import MIN_NAMES
+from rostra.views.read_rules import MIN_NAMES
 from tests.support.virtual_time import in_virtual_time
 
 from .model import Ask, sees

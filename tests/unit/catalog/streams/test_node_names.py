@@ -10,7 +10,7 @@ from rostra.dns.core.zone import Zone
 from rostra.views.failover.upstreams import FixedUpstreams
 from rostra.views.hub import Hub
 from rostra.views.limits import HubLimits
-from rostra.views.reads.node_names import MIN_NAMES, NODES_PER_NAME
+from rostra.views.read_rules import MIN_NAMES, NODES_PER_NAME
 from tests.support.virtual_time import in_virtual_time
 
 from . import dns_agent

@@ -7,18 +7,21 @@ from functools import partial
 import pytest
 
 from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node, Registration, Service
-from rostra.dns.first_lookups import FRESH_LOOKUPS, FirstLookups
+from rostra.dns.first_lookups import FirstLookups
 from rostra.dns.responder import MAX_ROUNDS
 from rostra.views import preloader
 from rostra.views.access.callers import DownPolicy
 from rostra.views.hub import Hub
 from rostra.views.limits import HubLimits
 from rostra.views.preloader import BATCH_SIZE, INTERVAL_S, RETRY_S, Preloader
+from rostra.views.read_rules import CATALOG_READS
 from tests.support.virtual_time import in_virtual_time
 
 from . import dns_agent
 from .dns_agent import SECRET, hide
 from .dns_client import dns_client
+
+FRESH_LOOKUPS = CATALOG_READS + 1
 
 ci = pytest.mark.ci
 

@@ -25,14 +25,14 @@ from rostra.common.role_clients.topic_lists import TopicListClient
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.errors import VIEW_LIMIT, BadRequest, Busy, NoRoomForView, Unavailable, Unsupported
-from rostra.gateway.api.discovery import catalog as endpoints
 from rostra.gateway.api.discovery.catalog import CatalogReads
 from rostra.gateway.http.compression import GZIP
 from rostra.gateway.http.request import Parameters
 from rostra.gateway.http.response import StreamedResponse
-from rostra.gateway.reads import large_lists, view_warmup
+from rostra.gateway.reads import large_lists
 from rostra.gateway.reads.reads import Reads
 from rostra.gateway.settings import GatewaySettings
+from rostra.views import read_rules
 from rostra.views.access.callers import DownPolicy
 from rostra.views.limits import HubLimits
 from tests.support.virtual_time import skip, stopped_clock
@@ -117,6 +117,13 @@ async def catalog(tmp_path):
     await stop(catalog.task)
 
 
+async def report_sizes(catalog, gateway):
+    """Sends a heartbeat, after a test has changed which lists are small."""
+    servicer = catalog.role.stream_servicer
+    servicer.report_to_all()
+    await until(lambda: gateway.hub.stream.ready and gateway.hub.contact.small_lists == servicer.lists.small_lists())
+
+
 @pytest.fixture
 async def roomy(catalog, add_hub):
     return Gateway(catalog, add_hub(catalog, down_policy=DownPolicy.KEEP))
@@ -154,8 +161,9 @@ async def test_each_list_is_the_same_with_and_without_a_view(catalog, roomy, tig
                 assert found == expected, (path, query)
 
 
-async def test_a_large_list_gets_a_view_only_when_it_is_read_again(roomy, monkeypatch):
+async def test_a_large_list_gets_a_view_only_when_it_is_read_again(catalog, roomy, monkeypatch):
     monkeypatch.setattr(topic_lists, "SMALL_TOPIC_ENTRIES", 20)
+    await report_sizes(catalog, roomy)
     await roomy.get("nodes/")
     first = await roomy.get("health_state/any")
     assert roomy.hub.health.stats()["views"]["topics"] == "1"
@@ -208,23 +216,25 @@ async def test_no_read_of_a_very_large_list_waits_for_its_view(catalog, on_serve
         await on_server.get(path, "node-meta=zone:1", secret)
         assert await on_server.get(path, "", secret) == first
         assert on_server.hub.health.stats()["views"]["topics"] == "0"
-        for _ in range(view_warmup.READS_PER_VIEW):
+        for _ in range(read_rules.READS_PER_VIEW):
             assert await on_server.get(path, "", secret) == first
     may_load.set()
     await warmed_up(on_server)
     assert await on_server.get(path, "", secret) == first
-    assert len(very_large) == 3 + view_warmup.READS_PER_VIEW
+    assert len(very_large) == 3 + read_rules.READS_PER_VIEW
 
 
 @pytest.mark.ci
-async def test_many_different_queries_get_a_view(roomy, very_large):
-    for number in range(2 * view_warmup.READS_PER_VIEW):
+async def test_many_different_queries_get_a_view(catalog, roomy, very_large):
+    await report_sizes(catalog, roomy)
+    for number in range(2 * read_rules.READS_PER_VIEW):
         assert (await roomy.get("nodes/", f"filter=Node==n{number}")).status == 200
         await warmed_up(roomy)
-    assert len(very_large) == view_warmup.READS_PER_VIEW
+    assert len(very_large) == read_rules.READS_PER_VIEW
 
 
-async def test_a_very_large_list_is_served_if_its_view_cannot_be_built(tight, very_large):
+async def test_a_very_large_list_is_served_if_its_view_cannot_be_built(catalog, tight, very_large):
+    await report_sizes(catalog, tight)
     first = await tight.get("nodes/")
     for _ in range(4):
         assert await tight.get("nodes/") == first
@@ -235,7 +245,7 @@ async def test_a_very_large_list_is_served_if_its_view_cannot_be_built(tight, ve
 async def test_a_burst_of_reads_of_a_very_large_list_shares_the_view(on_server, very_large):
     first = await on_server.get("nodes/")
     assert await asyncio.gather(*(on_server.get("nodes/") for _ in range(50))) == [first] * 50
-    assert len(very_large) <= 1 + view_warmup.READS_PER_VIEW
+    assert len(very_large) <= 1 + read_rules.READS_PER_VIEW
 
 
 @pytest.mark.ci
@@ -274,7 +284,7 @@ async def test_a_moved_instance_wakes_the_list_of_all_checks(catalog, roomy, tig
 @pytest.mark.ci
 @pytest.mark.parametrize("limit", ["MAX_WATCHED_SERVICES", "MAX_WATCHED_INSTANCES"])
 async def test_a_filter_on_many_services_subscribes_to_none_of_them(roomy, monkeypatch, limit):
-    monkeypatch.setattr(endpoints, limit, 5)
+    monkeypatch.setattr(read_rules, limit, 5)
     assert (await roomy.get("services/", "filter=Node==n4")).body == b'{"db4":["all","t0"],"web":["all","t0"]}'
     assert roomy.hub.health.stats()["views"]["topics"] == "1"
 
@@ -320,7 +330,7 @@ async def test_with_a_server_that_has_no_lists_views_answer_or_refuse(roomy, tig
         raise Unsupported("Method not found!")
 
     monkeypatch.setattr(topic_lists, "_selection", unknown)
-    monkeypatch.setattr(endpoints, "MAX_WATCHED_SERVICES", 5)
+    monkeypatch.setattr(read_rules, "MAX_WATCHED_SERVICES", 5)
     assert b"db4" in (await roomy.get("services/", "node-meta=zone:0")).body
     assert [(await gateway.get("nodes/")).status for gateway in (roomy, tight)] == [200, 429]
 
@@ -398,10 +408,10 @@ async def test_a_stale_filter_on_many_instances_is_served_without_a_catalog_if_i
     async def no_server(*_, **__):
         raise Unavailable("no server")
 
-    monkeypatch.setattr(endpoints, "MAX_WATCHED_INSTANCES", 5)
+    monkeypatch.setattr(read_rules, "MAX_WATCHED_INSTANCES", 5)
     query, expected = "stale&filter=Node==n4", b'{"db4":["all","t0"],"web":["all","t0"]}'
     assert [(await each.get("services/", query)).body for each in (roomy, tight)] == [expected, expected]
     monkeypatch.setattr(TopicListClient, "list", no_server)
     assert (await roomy.get("services/", query)).body == expected
-    monkeypatch.setattr(endpoints, "MAX_WATCHED_INSTANCES_STALE", 5)
+    monkeypatch.setattr(read_rules, "MAX_WATCHED_INSTANCES_STALE", 5)
     assert (await roomy.get("services/", query)).status == 500

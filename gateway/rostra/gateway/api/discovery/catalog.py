@@ -7,7 +7,6 @@ for views is selected by the catalog instead. https://developer.hashicorp.com/co
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final
 
 from msgspec.structs import replace
 
@@ -37,25 +36,13 @@ from rostra.gateway.http.request import (
 )
 from rostra.gateway.http.response import HttpResponse, StreamedResponse
 from rostra.gateway.reads.hidden import restricted_topics
-from rostra.gateway.reads.large_lists import may_be_size_error
 from rostra.gateway.reads.lookup import Lookup
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.reads import Reads
 from rostra.gateway.settings import GatewaySettings
+from rostra.views import read_rules
 from rostra.views.access.callers import EVERYBODY
 from rostra.views.reader import Reading
-
-MAX_WATCHED_SERVICES: Final = 2048
-"""Maximum number of services that each get a view to evaluate a filter on the service list. With more services, a filter on names and tags
-is applied to the union of each service's tags, and the catalog evaluates all other conditions."""
-MAX_WATCHED_INSTANCES: Final = 5000
-"""Maximum number of instances watched for a filter. Their views take about 30 MB, and 0.6 s of CPU time to load."""
-MAX_WATCHED_INSTANCES_STALE: Final = 35_000
-"""The same limit for a stale read, which needs views to be served during an outage. About this many fit into the default memory limit for
-views."""
-VIEW_ATTEMPTS: Final = 2
-"""A filtered list is read again if a service was added meanwhile. After this many attempts, the catalog selects the list instead, so that
-the read terminates."""
 
 
 class CatalogRoutes(EndpointGroup):
@@ -170,18 +157,17 @@ class CatalogReads:
         list_topics = request.permissions.scope_topics((SERVICES_WITH_INSTANCES,))
         # If the service list was never read or is very large, try the catalog first: views pay off only for repeated reads. ``SUMMARY`` has
         # the filter fields for a service's name and tags, which need no instances.
-        if self._reads.read_history.may_skip_view(list_topics[0]) and (meta or not uses_only(text, SUMMARY)):
+        if not self._reads.read_history.gets_view(list_topics[0]) and (meta or not uses_only(text, SUMMARY)):
             names_read = self._reads.prepare(lookups.services(), options, permissions=request.permissions)
             if response := await self._reads.serve_first_read(self._read_by_catalog(request), names_read):
                 return response
         consistency = Consistency.STALE if options.cached else options.consistency
-        max_instances = MAX_WATCHED_INSTANCES_STALE if consistency is Consistency.STALE else MAX_WATCHED_INSTANCES
         attempts = 0
         while True:
             try:
                 reading = await self._reads.reader.read(list_topics, consistency)
             except RostraError as error:
-                if may_be_size_error(error, consistency, self._reads.reader.contact) and (
+                if read_rules.may_be_size_error(error, consistency, self._reads.reader.contact) and (
                     response := await self._services_from_catalog(request)
                 ):
                     return response
@@ -189,10 +175,11 @@ class CatalogReads:
             await take_turn("services by instances")  # many requests may have waited for the same barrier
             names = service_names(reading)
             self._reads.read_history.record(list_topics[0])  # it has a view now
-            if len(names) > MAX_WATCHED_SERVICES and not meta and uses_only(text, SUMMARY):
+            # With too many services for views, a filter on names and tags is applied to the union of each service's tags.
+            if len(names) > read_rules.MAX_WATCHED_SERVICES and not meta and uses_only(text, SUMMARY):
                 return await self._reads.serve(self.prepare(request, options, lookups.services(), SUMMARY, cacheable=True))
-            is_large = len(names) > MAX_WATCHED_SERVICES or count_instances(reading) > max_instances
-            if (is_large or attempts >= VIEW_ATTEMPTS) and (response := await self._services_from_catalog(request)):
+            gets_views = read_rules.services_get_views(len(names), count_instances(reading), attempts, consistency)
+            if not gets_views and (response := await self._services_from_catalog(request)):
                 return response
             read = self.prepare(request, options, lookups.services_by_instances(names, meta, text, match), None, cacheable=True)
             response = await self._reads.serve(read)
