@@ -12,7 +12,7 @@ docs/design/gateway.md#read-paths lists all paths.
 """
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable
 from functools import partial
 from typing import Final
 
@@ -202,8 +202,27 @@ class RequestCycle(ResponseWriter):
 
     def _read_views(self, read: Read, permissions: TokenPermissions) -> None:
         self.read_path = "view"
-        self._view_read = ViewRead(self, read, permissions, self.serve_in_task, _may_block=read.options.index > 0)
+        self._view_read = ViewRead(self, read, permissions, self._continue_in_task, _may_block=read.options.index > 0)
         self._view_read.start()
+
+    def _continue_in_task(self, *, may_block: bool) -> None:
+        """Continues a view read that must wait, or is slow to render."""
+        if self._view_read is not None:
+            self.send_later(partial(self._serve_prepared, *self._view_read.prepared, may_block=may_block))
+
+    async def _serve_prepared(self, read: Read, admitted: TokenPermissions, *, may_block: bool) -> HttpResponse | StreamedResponse:
+        """Serves a read without repeating the steps that prepared it, unless the token's permissions have changed since."""
+        listener, head = self.listener, self.head
+        assert head.parameters is not None
+        secret = listener.guard.secret_in(head.parameters, head.headers)
+
+        def serve(permissions: TokenPermissions | None) -> Awaitable[HttpResponse | StreamedResponse]:
+            return listener.reads.serve(read, may_block=may_block) if permissions is admitted else self._serve(may_block=may_block)
+
+        if (permissions := listener.guard.permissions_now(secret)) is not admitted:
+            return await serve(permissions)
+        STEP.set(self._own_step() if self.trace else NO_STEP)
+        return await listener.guard.continue_read(secret, serve)
 
     def _start_small_read(self, template: ReadTemplate, secret: str, permissions: TokenPermissions) -> bool:
         self.read_path = "catalog"

@@ -99,6 +99,15 @@ class Guard:
                 return await attempt(UNCHECKED)
         return await (callers.while_current(secret, attempt) if route.method == "GET" else attempt(await callers.permissions(secret)))
 
+    async def continue_read[T](self, secret: str, work: Callable[[TokenPermissions], Awaitable[T]]) -> T:
+        """Like ``act_for``, for a read in this datacenter that was admitted without a task. If the permissions change, ``work`` starts
+        again with the new ones, and must check them."""
+        TOKEN.set(secret)
+        CLIENT.set("")
+        if self._callers is None or not (secret or self.is_on):
+            return await work(EVERYBODY)
+        return await self._callers.while_current(secret, work)
+
     def _callers_for(self, route: Route, request: Request) -> Callers | None:
         """Returns the token resolver for the datacenter that the request names, if the route supports ``?dc``, and otherwise the local
         one."""
