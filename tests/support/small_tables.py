@@ -18,6 +18,7 @@ TABLES = {
     "catalog.core.results": ("MAX_RESULTS",),
     "catalog.discovery.repeated_lists": ("MAX_REMEMBERED",),
     "catalog.driver.leadership": ("MAX_TERM_CHANGES",),
+    "catalog.selection.last_lists": ("MAX_LISTS", "MAX_SERVICES"),
     "catalog.topics.kept_responses": ("MAX_PER_SERVER",),
     "catalog.topics.publisher": ("MAX_RING_DELTAS",),
     "catalog.authorization.access_control": ("MAX_CALLERS",),

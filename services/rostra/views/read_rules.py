@@ -33,6 +33,8 @@ MAX_WATCHED_INSTANCES: Final = 5000
 MAX_WATCHED_INSTANCES_STALE: Final = 35_000
 """The same limit for a stale read, which needs views to be served during an outage. About this many fit into the default memory limit for
 views."""
+MAX_WATCHED_FOR_NODES: Final = 256
+"""The limit on services for a poll with conditions on nodes. Each such read visits every view, but the catalog only the matching nodes."""
 VIEW_ATTEMPTS: Final = 2
 """A filtered service list is read again if a service was added meanwhile. After this many attempts, the catalog selects the list instead,
 so that the read terminates."""
@@ -114,8 +116,11 @@ def list_is_requested(selection: Selection, contact: Contact, *, is_remote: bool
     return _is_serving(contact) and not (is_remote and is_small)
 
 
-def services_get_views(services: int, instances: int, attempts: int, consistency: Consistency) -> bool:
-    """Whether each service gets a view, to evaluate conditions on instances in ``/v1/catalog/services``."""
+def services_get_views(services: int, instances: int, attempts: int, consistency: Consistency, *, polls_nodes: bool = False) -> bool:
+    """Whether each service gets a view, to evaluate conditions on instances in ``/v1/catalog/services``. ``polls_nodes`` says that the
+    read has conditions on nodes, and does not block."""
+    if polls_nodes and consistency is not Consistency.STALE and services > MAX_WATCHED_FOR_NODES:
+        return False
     max_instances = MAX_WATCHED_INSTANCES_STALE if consistency is Consistency.STALE else MAX_WATCHED_INSTANCES
     return services <= MAX_WATCHED_SERVICES and instances <= max_instances and attempts < VIEW_ATTEMPTS
 

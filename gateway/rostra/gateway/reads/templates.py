@@ -1,5 +1,5 @@
-"""Templates for *small reads*: reads of a key, a short list of keys, a service or a node, which get their records directly from the catalog
-instead of a view.
+"""Templates for *small reads*: reads of a key, a short list of keys, a service, a node or a session, which get their records
+directly from the catalog instead of a view.
 
 A template holds everything that the route and the query string determine, so it can be reused for any name in the path. It says what to
 request from the catalog, and renders the returned records. ``contact`` is the server's heartbeat, which says how fresh they are.
@@ -13,8 +13,9 @@ from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.key_responses import FoundKey, KeyPrefix
 from rostra.common.model.topics import NAMED, Topic, TopicKind
 from rostra.gateway.http.encoding import indent_json
-from rostra.gateway.http.response import FILTERED, HttpResponse, json_response
+from rostra.gateway.http.response import FILTERED, HttpResponse, filtered_if, json_response
 from rostra.gateway.reads.anonymous import token_need, token_need_headers
+from rostra.gateway.reads.hidden import may_lack_entries, restricted_topics
 from rostra.gateway.reads.key_values import keys_json, list_response, names_json, raw_body, raw_response
 from rostra.gateway.reads.lookup import Lookup, Match
 from rostra.gateway.reads.read import Read
@@ -24,6 +25,7 @@ from rostra.views.view import View
 
 MAX_NAME_LENGTH: Final = 1024
 """Reads of longer names are left to the views, which limit the memory for such names."""
+_BY_NAME: Final = (*NAMED, TopicKind.SESSION)
 
 
 class KeyReadTemplate(Struct, frozen=True, kw_only=True):
@@ -52,8 +54,8 @@ class KeyReadTemplate(Struct, frozen=True, kw_only=True):
 
 
 class NameReadTemplate(Struct, frozen=True, kw_only=True):
-    """The template for reading one service or node. It renders with the same ``Lookup`` (the function from views to JSON) as a read from
-    views, so both give the same bytes."""
+    """The template for reading one service, node or session. It renders with the same ``Lookup`` (the function from views to JSON) as a
+    read from views, so both give the same bytes."""
 
     consistency: Consistency
     pretty: bool
@@ -68,6 +70,10 @@ class NameReadTemplate(Struct, frozen=True, kw_only=True):
         """Returns the uncompressed response for a one-shot view: records that were fetched once, without a subscription."""
         views = (view,)
         body = self.lookup.render(views, self.match)
+        if (to_response := self.lookup.to_response) is not None:
+            needs_token = token_need_headers(token_need(permissions, (topic,), has_filter=False), views)
+            hidden = filtered_if(may_lack_entries(restricted_topics(permissions.caller, (topic,), topic.name), views))
+            return to_response(body, self.pretty, (*needs_token, *hidden, *contact_headers(view.index or 1, contact)))
         headers = (CONSISTENCY_HEADERS[self.consistency], *contact_headers(view.index or 1, contact))
         if view.hides or not len(view):
             need = token_need(permissions, (topic,), has_filter=bool(self.filter_text))
@@ -82,9 +88,9 @@ def template_of(read: Read) -> NameReadTemplate | None:
     """Returns the template for reads like this one. Returns None if they need views: they are of a list, block, use ``?cached``, or depend
     on more than the records."""
     lookup, options = read.lookup, read.options
-    if len(lookup.topics) > 1 or lookup.topics[0].kind not in NAMED or options.index or options.max_stale_s or read.is_cached or read.near:
-        return None
     kind = lookup.topics[0].kind
+    if len(lookup.topics) > 1 or kind not in _BY_NAME or options.index or options.max_stale_s or read.is_cached or read.near:
+        return None
     return NameReadTemplate(
         consistency=read.consistency, pretty=read.pretty, kind=kind, lookup=lookup, filter_text=read.filter_text, match=read.match
     )

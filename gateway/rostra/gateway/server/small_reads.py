@@ -1,4 +1,4 @@
-"""Serves *small reads* without a view or a task: keys, short lists of keys, and the first reads of a service or node
+"""Serves *small reads* without a view or a task: keys, short lists of keys, and the first reads of a service, node or session
 (docs/architecture.md).
 
 The catalog selects the records with the token's permissions, and the read's *template*, which holds its route and query options, renders
@@ -10,6 +10,7 @@ Reads that turn out to be large, or are denied, fall back to a task.
 """
 
 import asyncio
+import re
 from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from itertools import chain, islice
@@ -46,6 +47,7 @@ MAX_KEYS: Final = 1024
 MAX_KEY_BYTES: Final = 512 * 1024
 """Maximum bytes of all keys and tokens in one call."""
 MAX_COUNTED_KEYS: Final = 2048
+_SESSION_ID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
 class PendingRequest(Protocol):
@@ -147,6 +149,8 @@ class SmallReads:
         topic, and an index must never decrease. Nor for the agent's recovery token, which may not read the catalog."""
         if not 0 < len(topic.name) <= MAX_NAME_LENGTH or (template.kind is TopicKind.NODE and is_node_id(topic.name)):
             return False
+        if template.kind is TopicKind.SESSION and not _SESSION_ID.fullmatch(topic.name):
+            return False  # the route validates and normalizes any other ID
         return not isinstance(permissions, RecoveryPermissions) and not self._reads.results.has_served(
             ((topic,), template.lookup.key, template.filter_text)
         )

@@ -11,6 +11,7 @@ from collections.abc import AsyncGenerator, Iterator, Sequence
 from functools import partial
 from typing import Final
 
+from rostra.catalog.selection.last_lists import LastLists, SelectedList
 from rostra.catalog.selection.selector import Selector
 from rostra.catalog.serving.key_reads import list_keys
 from rostra.catalog.serving.parts import CatalogParts
@@ -18,6 +19,7 @@ from rostra.catalog.serving.read_service import FreshReads
 from rostra.catalog.store.topic_types import normalized
 from rostra.catalog.store.topic_walks import count_entries
 from rostra.catalog.store.visibility import sees_key
+from rostra.common.access.caller import Caller
 from rostra.common.access.hiding import may_hide_keys
 from rostra.common.access.levels import Level, Resource
 from rostra.common.filters import schemas_of
@@ -52,6 +54,7 @@ class LargeReads:
         self._schemas = schemas_of(parts.identity.datacenter)
         self._capture = asyncio.Lock()
         """Ensures that only one list at a time holds copies of the tables."""
+        self._last_lists = LastLists()
         self._unsent = 0
         """The number of records in the lists that are being sent."""
 
@@ -74,18 +77,31 @@ class LargeReads:
             if self._unsent > MAX_UNSENT:
                 raise Busy("too many large list responses are in progress", retry_after_s=1.0)
             time_slice, caller = await start_request(), await self._access.caller()
-            state, contact, sieve = self._driver.state, self._contact(consistency), selector.sieve(caller)
-            is_empty = not selector.count_records(state.store)
-            indexes, steps = selector.indexes(state, caller), selector.pages(state.store, sieve)
-            index, selected = await _highest_index(indexes, time_slice), deque[Page]()
-            for page in steps:
-                if page:
-                    selected.append(page)
-                if time_slice.is_over():
-                    await time_slice.next()
-        pages = self._yield_pages(selected, time_slice)
+            state, contact = self._driver.state, self._contact(consistency)
+            is_empty, indexes = not selector.count_records(state.store), selector.indexes(state, caller)
+            selected = await self._select(selection, selector, caller, time_slice)
+            index = await _highest_index(indexes, time_slice)
+        pages = self._yield_pages(deque(selected.pages), time_slice)
         await anext(pages)  # a generator runs its cleanup when dropped only if it has been started
-        return ListedTopic(index, contact, sieve.hides, is_empty, pages)
+        return ListedTopic(index, contact, selected.hides, is_empty, pages)
+
+    async def _select(self, selection: Selection, selector: Selector, caller: Caller, time_slice: TimeSlice) -> SelectedList:
+        """Returns the records as they are at the time of the call."""
+        state, key = self._driver.state, (selection, caller.record_set())
+        changed = max(map(state.topics.of, selector.topics))
+        version = changed, state.stamp_of(changed)  # the stamp tells entries with the same index apart, as after a rollback of the log
+        if selector.is_by_instances and (last := self._last_lists.get(key, version)) is not None:
+            return last
+        sieve, pages = selector.sieve(caller), []
+        for page in selector.pages(state.store, sieve):
+            if page:
+                pages.append(page)
+            if time_slice.is_over():
+                await time_slice.next()
+        selected = SelectedList(pages, sieve.hides)
+        if selector.is_by_instances:
+            self._last_lists.put(key, version, selected)
+        return selected
 
     async def list_keys(
         self, wanted: KeyPrefix, consistency: Consistency, timeout_s: float | None, *, after: bytes = b"", limit: int = 0

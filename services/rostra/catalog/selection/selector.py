@@ -23,7 +23,7 @@ from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.filters import CHECK, SUMMARY, compile_filter
 from rostra.common.filters.selectors import Schemas
-from rostra.common.model.catalog import Check, HealthStatus, ServiceInstance, ServiceSummary
+from rostra.common.model.catalog import Check, HealthStatus, Node, ServiceInstance, ServiceSummary
 from rostra.common.model.selections import FilterFields, Selection
 from rostra.common.model.topics import ANY_CHECKS, NODES, SERVICES_WITH_INSTANCES, Topic, TopicKind
 from rostra.errors import BadRequest
@@ -50,7 +50,7 @@ class Selector:
         if schema is None:
             raise BadRequest("topic.kind cannot be listed with these fields", field="topic.kind")
         self._match = compile_filter(selection.filter, schema) if selection.filter else None
-        self._is_by_instances = topic.kind is TopicKind.SERVICES and selection.fields is FilterFields.CATALOG_SERVICE
+        self.is_by_instances = topic.kind is TopicKind.SERVICES and selection.fields is FilterFields.CATALOG_SERVICE
         """Whether the service list is filtered by fields of instances, so that it must be built from all instances."""
         self._joins_nodes = topic.kind is TopicKind.CHECKS and bool(selection.conditions.node_meta)
         """Whether checks are selected by the metadata of their nodes."""
@@ -58,25 +58,30 @@ class Selector:
     @property
     def topics(self) -> tuple[Topic, ...]:
         """The topics that wake a blocking query for this list. A query for all checks also wakes when an instance changes."""
-        if self._is_by_instances:
+        if self.is_by_instances:
             return SERVICES_WITH_INSTANCES, NODES
         topics = (self._topic, NODES) if self._joins_nodes else (self._topic,)
         return (*topics, SERVICES_WITH_INSTANCES) if self._topic == ANY_CHECKS else topics
 
     def count_records(self, store: Store) -> int:
         """Returns how many records the conditions are applied to."""
-        return len(store.services) if self._is_by_instances else count_entries(store, self._topic)
+        return len(store.services) if self.is_by_instances else count_entries(store, self._topic)
 
     def indexes(self, state: CatalogState, caller: Caller) -> Iterator[int]:
         """Yields the indexes of the views that would give the same list. The highest is the list's index."""
-        if not self._is_by_instances:
+        if not self.is_by_instances:
             return iter([state.topics.of(topic) for topic in self.topics])
+        listed, last = state.topics.of(SERVICES_WITH_INSTANCES), state.topics.last_service
+        if last is None or state.topics.of(last) <= listed:
+            return iter([listed])
+        if not caller.hides_any(Resource.SERVICE):
+            return iter([state.topics.of(last)])
         changed, names = state.topics.capture()[0], list(state.store.name_uses)
         of_services = (
             changed.get(Topic(TopicKind.SERVICE, fold(name)), 0) if caller.allows(Resource.SERVICE, Level.READ, name) else 0
             for name in names
         )
-        return chain([state.topics.of(SERVICES_WITH_INSTANCES)], of_services)
+        return chain([listed], of_services)
 
     def sieve(self, caller: Caller) -> Sieve:
         """Returns the rules of this selection for a caller."""
@@ -96,13 +101,34 @@ class Selector:
                 pages = in_order(self._checks(store, sieve), _ORDER_OF_CHECKS)
             case TopicKind.SERVICE:
                 pages = in_order(self._instances(store, sieve), _ORDER_OF_INSTANCES)
-            case _ if self._is_by_instances:
-                nodes = store.nodes.frozen()
-                instances = (ServiceInstance(nodes[key[0]], service, ()) for key, service in store.services.capture())
-                pages = in_order(_summarize(map(sieve.instances, paginate(instances))), attrgetter("name"))
+            case _ if self.is_by_instances:
+                pages = in_order(_summarize(map(sieve.instances, self._candidates(store, sieve))), attrgetter("name"))
             case _:
                 pages = map(sieve.summaries, paginate(store.capture_summaries()))
         return chain.from_iterable(map(split_if_large, pages))
+
+    def _candidates(self, store: Store, sieve: Sieve) -> Iterator[list[ServiceInstance]]:
+        """Yields the instances for a list of services, without their checks. With conditions on nodes, other nodes' are not visited."""
+        nodes, conditions = store.nodes.frozen(), self._selection.conditions
+        if not conditions.node_meta:
+            return paginate(ServiceInstance(nodes[key[0]], service, ()) for key, service in store.services.capture())
+        services, names = store.services.frozen(), list(store.name_uses)
+
+        def instances_on(node: Node) -> Iterator[ServiceInstance]:
+            key = fold(node.name)
+            return (ServiceInstance(node, service, ()) for service in services.between((key, ""), (f"{key}\0", "")))
+
+        def steps() -> Iterator[list[ServiceInstance]]:
+            # The sieve must report hidden instances on all nodes, as a read from views does.
+            for some in paginate(names):
+                sieve.note_hidden(Resource.SERVICE, some)
+                yield []
+            for page in paginate(nodes):
+                sieve.note_hidden(Resource.NODE, (node.name for node in page if next(instances_on(node), None)))
+                yield from paginate(chain.from_iterable(map(instances_on, filter(conditions.admits_node, page))))
+                yield []
+
+        return steps()
 
     def _checks(self, store: Store, sieve: Sieve) -> Iterator[list[Check]]:
         name = self._topic.name

@@ -3,7 +3,7 @@
 The permissions come first; otherwise a filter could reveal the contents of hidden records, or masked credentials.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 
 from msgspec.structs import replace
@@ -39,6 +39,11 @@ class Sieve:
     def visible_nodes(self, page: list[Node]) -> list[Node]:
         """Applies only the permissions."""
         return self._visible(page, lambda caller, node: sees_node(caller, node.name))
+
+    def note_hidden(self, resource: Resource, names: Iterable[str]) -> None:
+        """Sets ``hides`` if the caller may not see one of these nodes or services. Consumes ``names`` only as far as necessary."""
+        if (caller := self._caller) is not None and not self.hides and caller.hides_any(resource):
+            self.hides = not all(caller.allows(resource, Level.READ, name) for name in names)
 
     def summaries(self, page: list[ServiceSummary]) -> list[ServiceSummary]:
         return self._matching(self._visible(page, lambda caller, each: caller.allows(Resource.SERVICE, Level.READ, each.name)))

@@ -1,4 +1,4 @@
-"""Serves reads that are small enough for one step: a key, a short list of keys, a service with few instances, or a node.
+"""Serves reads that are small enough for one step: a key, a short list of keys, a service with few instances, a node, or a session.
 
 The gateway in this process calls this module directly. Other processes reach it through ``GetKeys`` and the one-shot reads on Watch
 streams. A result of None means that the read is too large, or that its token is unknown or lacks a permission. The caller must then use the
@@ -13,7 +13,7 @@ from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import FreshReads
 from rostra.catalog.store.topic_types import topic_entries
 from rostra.catalog.store.topic_walks import count_entries
-from rostra.catalog.store.visibility import entry_as_seen, record_set, sees_key, shows
+from rostra.catalog.store.visibility import entry_as_seen, limited, sees_key, shows
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.consistency import Consistency, Contact
@@ -75,16 +75,17 @@ class SmallReads:
         return FoundKeys(results, self._reads.contact_after_wait(consistency))
 
     def entries(self, topic: Topic, caller: Caller) -> FoundEntries | None:
-        """Returns the visible entries of a service, node or address, or None if there are too many."""
+        """Returns the visible entries of a service, node, address or session, or None if there are too many."""
         state, name = self._driver.state, topic.name
         store = state.store
         is_node = topic.kind is TopicKind.NODE
         if (len(store.services_on(name)) + len(store.checks_on(name)) if is_node else count_entries(store, topic)) > MAX_LISTED:
             return None
         entries = shown = topic_entries(store, state.topics, topic)
-        if self._access.is_on and record_set(caller):
+        if self._access.is_on and limited(topic, caller).visible_set:
             shown = [entry_as_seen(entry, caller, store) for entry in entries if shows(topic, entry, caller, store)]
-        return FoundEntries(state.topics.of(topic), tuple(shown), hides=len(shown) < len(entries))
+        hides = len(shown) < len(entries) and topic.kind is not TopicKind.SESSION  # a hidden session looks like an unknown one
+        return FoundEntries(state.topics.of(topic), tuple(shown), hides=hides)
 
     def _keys(self, wanted: bytes | KeyPrefix, caller: Caller) -> FoundKey | None:
         state, is_open = self._driver.state, not self._access.is_on

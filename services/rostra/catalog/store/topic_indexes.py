@@ -10,7 +10,7 @@ from typing import Final
 
 from rostra.catalog.store.forgotten import NAME_TERMINATOR, ForgottenDeletions
 from rostra.catalog.store.untracked import untracked
-from rostra.common.model.topics import NODES, SERVICES_WITH_INSTANCES, SESSIONS_TOPIC, SHARED_INDEX, SOME_SESSIONS, Topic
+from rostra.common.model.topics import NODES, SERVICES_WITH_INSTANCES, SESSIONS_TOPIC, SHARED_INDEX, SOME_SESSIONS, Topic, TopicKind
 
 MAX_REMOVED_TOPICS: Final = 16_384
 """The maximum number of remembered topics of removed nodes and services."""
@@ -42,6 +42,8 @@ class TopicIndexes:
     ) -> None:
         self.floor = 0
         self.forgotten = ForgottenDeletions()
+        self.last_service: Topic | None = None
+        """The service that changed last."""
         self._calculate = calculate
         self._exists = exists
         self._limit = limit
@@ -71,6 +73,8 @@ class TopicIndexes:
         for topic in topics:
             if topic.kind in SHARED_INDEX:
                 continue
+            if topic.kind is TopicKind.SERVICE:
+                self.last_service = topic
             self._removed.pop(topic, None)
             if self._exists(topic):
                 self._live[topic] = index
@@ -105,3 +109,5 @@ class TopicIndexes:
         self.forgotten.reset(floor)
         for topic, index in sorted(notes, key=lambda note: (note[1], topic_order(note[0]))):
             (self._live if self._exists(topic) else self._removed)[topic] = index
+            if topic.kind is TopicKind.SERVICE:
+                self.last_service = topic

@@ -1,4 +1,4 @@
-"""Serves one-shot reads: reads of one service or node directly from the catalog's state, without a subscription or a publisher.
+"""Serves one-shot reads: reads of one service, node or session directly from the catalog's state, without a subscription or a publisher.
 
 The client is a hub, which manages the cached views of one process. A hub may cache the response under a number of its choice, the *mark*.
 The server then notifies it once, when the topic next changes (``topics.kept_responses``). ``keeper`` is the server's record of one hub's
@@ -66,7 +66,7 @@ class OneShotReads:
         """Returns the response to ``Subscribe.once``, or None if the topic needs a regular subscription. ``resumes`` says that the hub has
         a copy from this cluster, which is only confirmed if it is still current. ``may_pack`` permits the compact encoding. ``is_fresh``
         says that the state is as fresh as the request requires."""
-        if topic.kind not in NAMED:
+        if topic.kind not in NAMED and topic.kind is not TopicKind.SESSION:
             return None
         topic = normalized(topic)
         if resumes and request.visible_set == self._visible_set(topic, caller):
@@ -94,6 +94,8 @@ class OneShotReads:
         (``name_bytes`` is not 0), the hub is notified immediately that the response is not tracked.
         """
         topic = normalized(topic)
+        if topic.kind not in NAMED:  # a session is never served from the cache
+            return
         if name_bytes(topic):
             keeper.notify(KeptNotice(mark))
         elif exists(self._driver.state.store, topic) or index > self._driver.state.applied_index:  # a server that lags may lack the name

@@ -10,7 +10,7 @@ from functools import cached_property, partial
 from typing import Final
 
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.topics import Topic
+from rostra.common.model.topics import Topic, TopicKind
 from rostra.errors import RostraError
 from rostra.views.barriers import Barrier
 from rostra.views.reader import ReadCallback, Reading
@@ -47,6 +47,9 @@ class OneShotReads:
         """Starts a one-shot read that calls ``on_done`` with its result. Returns False, and does nothing, if the caller must use
         ``read``."""
         name, now = self._views.resolver.one_shot_topic(topic), self._loop.time()
+        # A stale read of a session needs a view, because only that serves it during an outage.
+        if topic.kind is TopicKind.SESSION and consistency is not Consistency.STALE and self._needs_no_barrier:
+            name = topic
         if name is None or not self._can_read_once(name, now):
             return False
         if consistency is Consistency.STALE or self._needs_no_barrier:

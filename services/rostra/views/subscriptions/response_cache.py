@@ -21,7 +21,8 @@ OVERHEAD_BYTES: Final = 2048
 
 
 class ResponseCache:
-    """A least-recently-used cache of views. Empty ones have a limit of their own, so that reads of random names evict no real response."""
+    """A least-recently-used cache of views. Those that are never served, such as empty ones, have a limit of their own, so that reads of
+    random names evict no real response."""
 
     def __init__(self, max_bytes: int) -> None:
         self._max_bytes = max_bytes
@@ -52,7 +53,7 @@ class ResponseCache:
     def put(self, subscription: TopicSubscription) -> None:
         """Adds a view that is not in the cache yet, and evicts others if necessary."""
         size = OVERHEAD_BYTES + name_bytes(subscription.topic) + subscription.view.size
-        if not len(subscription.view):
+        if not len(subscription.view) or subscription.cached_at is None:
             if name_bytes(subscription.topic):  # a long name: the limit on empty responses does not count bytes
                 return
             self._missing[subscription.topic] = (subscription, 0)

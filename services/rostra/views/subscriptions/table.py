@@ -555,6 +555,8 @@ class Subscriptions:
             subscription.response_consistency = subscription.consistency if is_fresh else Consistency.STALE
         elif index == subscription.view.index:
             subscription.cached_at = subscription.last_used
+        if subscription.topic.kind not in NAMED:  # a session is cached only to count its reads
+            subscription.cached_at = None
         subscription.reset_stream_state()
         self.confirmations.confirm(subscription)
         self._cache.deduplicate(subscription)

@@ -58,6 +58,7 @@ def test_the_table_has_each_rule_with_its_figures():
             last(lambda number: rules.services_get_views(0, number, 0, DEFAULT)),
             last(lambda number: rules.services_get_views(0, number, 0, STALE)),
             last(lambda number: rules.services_get_views(0, 0, number - 1, DEFAULT)),
+            last(lambda number: rules.services_get_views(number, 0, 0, DEFAULT, polls_nodes=True)),
         ],
     }
     functions = [name for name, each in vars(rules).items() if inspect.isfunction(each) and each.__module__ == rules.__name__]

@@ -178,7 +178,8 @@ class CatalogReads:
             # With too many services for views, a filter on names and tags is applied to the union of each service's tags.
             if len(names) > read_rules.MAX_WATCHED_SERVICES and not meta and uses_only(text, SUMMARY):
                 return await self._reads.serve(self.prepare(request, options, lookups.services(), SUMMARY, cacheable=True))
-            gets_views = read_rules.services_get_views(len(names), count_instances(reading), attempts, consistency)
+            polls_nodes = bool(meta) and not options.index
+            gets_views = read_rules.services_get_views(len(names), count_instances(reading), attempts, consistency, polls_nodes=polls_nodes)
             if not gets_views and (response := await self._services_from_catalog(request)):
                 return response
             read = self.prepare(request, options, lookups.services_by_instances(names, meta, text, match), None, cacheable=True)
@@ -281,9 +282,11 @@ def uses_only(text: str, schema: Schema) -> bool:
 
 def service_names(reading: Reading) -> list[str]:
     """Returns the names in the view of the service list."""
-    return [value.name for value in reading.views[0].values() if isinstance(value, ServiceSummary)]
+    view = reading.views[0]
+    return view.memo("service names", lambda: [value.name for value in view.values() if isinstance(value, ServiceSummary)])
 
 
 def count_instances(reading: Reading) -> int:
     """Returns the total number of instances in the view of the service list."""
-    return sum(value.instances for value in reading.views[0].values() if isinstance(value, ServiceSummary))
+    view = reading.views[0]
+    return view.memo("instances", lambda: sum(value.instances for value in view.values() if isinstance(value, ServiceSummary)))

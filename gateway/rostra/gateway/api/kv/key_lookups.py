@@ -113,8 +113,8 @@ def session(session_id: str) -> Lookup:
     """``/v1/session/info/ID``."""
 
     def rows(views: Views) -> Iterable[Row]:
-        entry = views[0].get(session_id)
-        if entry is not None and isinstance(entry.value, Session):
+        for entry in views[0].entries():
+            assert isinstance(entry.value, Session)
             yield Row(entry.value, entry.value.node, render_session(entry))
 
     topic = Topic(TopicKind.SESSION, session_id)
