@@ -31,6 +31,7 @@ CASES: Final = (
     DnsCase("A", "no-$node.node.consul", code=NXDOMAIN),
     DnsCase("A", "$new.service.consul", note="unknown", code=NXDOMAIN, group=Group.DNS),
     DnsCase("A", "$new.node.consul", note="unknown", code=NXDOMAIN, group=Group.DNS),
+    DnsCase("A", "$new.query.consul", note="unknown", code=NXDOMAIN, group=Group.CROSSING),
     DnsCase("A", "$new.service.consul", note="first read", before=[REGISTER], after=[DEREGISTER], group=Group.CROSSING),
     DnsCase("A", "$new.node.consul", note="first read", before=[REGISTER], after=[DEREGISTER], group=Group.CROSSING),
     DnsCase("SRV", "$new.service.http.port.consul", note="first read", before=[_WITH_PORT], after=[DEREGISTER], only_rostra=True),

@@ -421,12 +421,15 @@ class ListQueriesRequest(_message.Message):
     ID_FIELD_NUMBER: _builtins.int
     PAGED_FIELD_NUMBER: _builtins.int
     AFTER_FIELD_NUMBER: _builtins.int
+    PACKED_LAYOUT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """Only the query with this ID; empty: all."""
     paged: _builtins.bool
     """Return one page. If unset, the full list must fit in one message."""
     after: _builtins.str
     """Pagination cursor: the "next" value from the previous page."""
+    packed_layout: _builtins.int
+    """For rostra's own processes: the version of the encoding in "packed_queries" that the client reads; 0: none."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, deadline, trace."""
@@ -443,10 +446,11 @@ class ListQueriesRequest(_message.Message):
         id: _builtins.str = ...,
         paged: _builtins.bool = ...,
         after: _builtins.str = ...,
+        packed_layout: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "header", b"header", "id", b"id", "options", b"options", "paged", b"paged"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "header", b"header", "id", b"id", "options", b"options", "packed_layout", b"packed_layout", "paged", b"paged"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -461,6 +465,7 @@ class ListQueriesResponse(_message.Message):
     QUERIES_FIELD_NUMBER: _builtins.int
     META_FIELD_NUMBER: _builtins.int
     NEXT_FIELD_NUMBER: _builtins.int
+    PACKED_QUERIES_FIELD_NUMBER: _builtins.int
     next: _builtins.str
     """With "paged": the "after" value for the next page. Empty on the last page."""
     @_builtins.property
@@ -471,16 +476,21 @@ class ListQueriesResponse(_message.Message):
     def meta(self) -> _common_pb2.ReadMeta:
         """Index and consistency metadata."""
 
+    @_builtins.property
+    def packed_queries(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """Each query of the list in rostra's own encoding, instead of "queries". Only for a client whose packed_layout matches the server's."""
+
     def __init__(
         self,
         *,
         queries: _abc.Iterable[Global___PreparedQuery] | None = ...,
         meta: _common_pb2.ReadMeta | None = ...,
         next: _builtins.str = ...,
+        packed_queries: _abc.Iterable[_builtins.bytes] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "next", b"next", "queries", b"queries"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "next", b"next", "packed_queries", b"packed_queries", "queries", b"queries"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -504,6 +514,7 @@ class ExecuteQueryRequest(_message.Message):
     PAGED_FIELD_NUMBER: _builtins.int
     AFTER_FIELD_NUMBER: _builtins.int
     ALLOW_PARENT_FIELD_NUMBER: _builtins.int
+    KNOWN_VERSION_FIELD_NUMBER: _builtins.int
     query: _builtins.str
     """ID or name."""
     limit: _builtins.int
@@ -524,6 +535,8 @@ class ExecuteQueryRequest(_message.Message):
     """Pagination cursor: the "next" value from the previous page."""
     allow_parent: _builtins.bool
     """For DNS: if no query has this name, but the name of one ends with a dot and this name, return "is_parent" instead of NOT_FOUND."""
+    known_version: _builtins.bytes
+    """The "version" of an earlier response to the same request. If the result still has it, the response is "unchanged"."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, deadline, trace."""
@@ -553,10 +566,11 @@ class ExecuteQueryRequest(_message.Message):
         paged: _builtins.bool = ...,
         after: _builtins.str = ...,
         allow_parent: _builtins.bool = ...,
+        known_version: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["forwarded", b"forwarded", "header", b"header", "options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "agent", b"agent", "allow_parent", b"allow_parent", "client", b"client", "forwarded", b"forwarded", "header", b"header", "limit", b"limit", "near", b"near", "options", b"options", "paged", b"paged", "query", b"query", "without_check_outputs", b"without_check_outputs"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "agent", b"agent", "allow_parent", b"allow_parent", "client", b"client", "forwarded", b"forwarded", "header", b"header", "known_version", b"known_version", "limit", b"limit", "near", b"near", "options", b"options", "paged", b"paged", "query", b"query", "without_check_outputs", b"without_check_outputs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -577,6 +591,8 @@ class ExecuteQueryResponse(_message.Message):
     SORTED_FIELD_NUMBER: _builtins.int
     NEXT_FIELD_NUMBER: _builtins.int
     IS_PARENT_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    UNCHANGED_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     """The service that was looked for."""
     dns_ttl: _builtins.str
@@ -591,6 +607,12 @@ class ExecuteQueryResponse(_message.Message):
     """With "paged": the "after" value for the next page. Empty on the last page."""
     is_parent: _builtins.bool
     """With "allow_parent": no query was executed, because the name is only the DNS parent of a query's name."""
+    version: _builtins.bytes
+    """Identifies the instances, apart from their order. Empty if there are none, if they come from a failover or a link, with "near",
+    "limit" or "paged", and if the token is about to expire.
+    """
+    unchanged: _builtins.bool
+    """The result has "known_version", so "instances" is omitted."""
     @_builtins.property
     def instances(self) -> _containers.RepeatedCompositeFieldContainer[_catalog_pb2.ServiceInstance]:
         """Healthy instances: in random order, or the nearest first. UNIMPLEMENTED if they take more than 4 MiB: then set "limit" or "paged"."""
@@ -611,10 +633,12 @@ class ExecuteQueryResponse(_message.Message):
         sorted: _builtins.bool = ...,
         next: _builtins.str = ...,
         is_parent: _builtins.bool = ...,
+        version: _builtins.bytes = ...,
+        unchanged: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["datacenter", b"datacenter", "dns_ttl", b"dns_ttl", "failovers", b"failovers", "instances", b"instances", "is_parent", b"is_parent", "meta", b"meta", "next", b"next", "service", b"service", "sorted", b"sorted"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["datacenter", b"datacenter", "dns_ttl", b"dns_ttl", "failovers", b"failovers", "instances", b"instances", "is_parent", b"is_parent", "meta", b"meta", "next", b"next", "service", b"service", "sorted", b"sorted", "unchanged", b"unchanged", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -46,7 +46,8 @@ SESSIONS: Final = Gauge("rostra_catalog_sessions_count", "Sessions")
 QUERIES: Final = Gauge("rostra_catalog_prepared_queries_count", "Prepared queries")
 QUERIES_EXECUTED: Final = Counter(
     "rostra_catalog_executed_queries",
-    "Prepared queries that clients executed, by where instances were found: here, elsewhere (in another datacenter) or nowhere",
+    "Executions of prepared queries, by where instances were found: here, elsewhere (in another datacenter) or nowhere. Results that the "
+    "leader's own DNS or gateway reuses between two commits are not counted",
     ["found"],
 )
 TOKENS: Final = Gauge("rostra_catalog_tokens_count", "ACL tokens; auth_method is empty for tokens not created by a login", ["auth_method"])

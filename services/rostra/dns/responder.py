@@ -30,6 +30,7 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Entry, Topic, TopicKind
 from rostra.common.rpc.hello import version_note
 from rostra.dns import metrics, question_log
+from rostra.dns.absent_names import AbsentNames
 from rostra.dns.core.answer import Answer, ErrorCode, ExtendedError, Target
 from rostra.dns.core.answers import with_target
 from rostra.dns.core.choices import Distance
@@ -91,12 +92,16 @@ class Responder:
         queries: QueryRunner | None = None,
         home: Responder | None = None,
         first_lookups: FirstLookups | None = None,
+        absent_names: AbsentNames | None = None,
     ) -> None:
         """``responder_for`` returns the responder of another datacenter, or raises ``NoPath``. Without ``queries``, names of prepared
         queries do not exist. If this responder serves another datacenter, ``home`` is the responder of the agent's own datacenter.
-        ``first_lookups`` is given only if the views are preloaded."""
+        ``first_lookups`` and ``absent_names`` are given only if the views are preloaded."""
         self.first_lookups = first_lookups
+        self._absent_names = absent_names
         self._home = home
+        self._remote_name = "" if home is None else core.settings.datacenter
+        """The datacenter, or empty for the agent's own."""
         self._shares: Shares = Shares() if home is None else home._shares
         """Divides the slots for waiting queries among the recursors, other datacenters and prepared queries, so that one that hangs cannot
         take all."""
@@ -150,10 +155,24 @@ class Responder:
                 return outcome
         if self.freshness.can_serve_immediately:
             outcome = self._respond(message, transport, self._get_view, client, epoch=self.freshness.epoch, reshuffle=reshuffle)
+            if type(outcome) is not bytes:
+                outcome = self._try_without_request(outcome, message, transport, client)
         else:
             outcome = self._respond(message, transport, _no_view, client)
         _record_outcome(outcome, transport, client)
         return outcome
+
+    def _try_without_request(self, needed: Outcome, message: bytes, transport: Transport, client: str) -> Outcome:
+        """Returns the response if this process knows what a server would send for ``needed``. Otherwise returns ``needed``."""
+        outcome = None
+        if type(needed) is MissingQuery and self._queries is not None and (results := self._queries.peek(self._remote_name, needed.query)):
+            outcome = self._respond(message, transport, self._get_view, client, query_results=results, after=needed)
+        elif type(needed) is MissingView and self._absent_names is not None:
+            # A repeated question has a cached response, and is not parsed. It gets a view of its own, which outlasts an outage.
+            empty = None if needed.parsed is None else self._absent_names.empty_view(needed.topic)
+            if empty is not None:
+                outcome = self._respond(message, transport, self._view_getter({needed.topic: empty}), client, after=needed)
+        return outcome if type(outcome) is bytes else needed
 
     async def respond(self, message: bytes, transport: Transport, client: str) -> bytes | None:
         """Returns the response, or None if none is due. Waits for any data that it needs, within the limits of the settings."""
@@ -349,7 +368,7 @@ class Responder:
             return None
         self.freshness.update()
         with self._shares.waiting_for(f"prepared queries of {self.settings.datacenter}", self.settings.max_pending):
-            return await self._queries.run(query, client, self.settings, may_be_stale=self.freshness.can_serve_immediately)
+            return await self._queries.run(self._remote_name, query, client, may_be_stale=self.freshness.can_serve_immediately)
 
     def _ready_responder(self, datacenter: str) -> Responder | None:
         """Returns the responder of another datacenter if its views may be used as they are. Raises ``NoPath``."""
@@ -381,7 +400,7 @@ class Responder:
         epoch: int = 0,
         reshuffle: bool = True,
         query_results: PreparedQueryResults = NO_QUERIES,
-        after: MissingView | None = None,
+        after: MissingView | MissingQuery | None = None,
         seed: float = 0.0,
     ) -> Outcome:
         try:

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from rostra.common.net.listening import OWN_PORTS, Ports
 from rostra.dns import metrics
+from rostra.dns.absent_names import AbsentNames
 from rostra.dns.core.core import Core
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.view_reader import SERVERS
@@ -52,11 +53,12 @@ class DnsRole:
         ports: Ports = OWN_PORTS,
         knows_token: Callable[[], bool] = lambda: True,
         first_lookups: FirstLookups | None = None,
+        absent_names: AbsentNames | None = None,
     ) -> None:
         """``distances`` supplies the distances for the setting ``nearest_first``. ``for_callers`` reads with the permissions of the current
         caller's token; if it is None, every caller may see what the role sees. Without ``queries``, names of prepared queries do not exist.
-        ``knows_token`` returns whether the permissions of ``reader``'s token are known. ``first_lookups`` is given if the views are loaded
-        in advance; it makes the first lookups of each name wait for a read barrier."""
+        ``knows_token`` returns whether the permissions of ``reader``'s token are known. ``first_lookups`` and ``absent_names`` are
+        given if the views are preloaded."""
         self._knows_token = knows_token
         self._queries = queries
         self._distances = distances
@@ -66,7 +68,9 @@ class DnsRole:
         self._settings = settings
         self._responders: dict[str, tuple[Reader, Responder]] = {}
         recursion = make_recursion(settings, self._source)
-        self._responder = Responder(self._core(settings), reader, recursion, self._responder_for, queries, first_lookups=first_lookups)
+        self._responder = Responder(
+            self._core(settings), reader, recursion, self._responder_for, queries, first_lookups=first_lookups, absent_names=absent_names
+        )
         self._driver = Driver(self._responder, ports)
         for_answers = self._readers = Readers(reader, datacenters)
         explainer = Explainer(self._responder, self._responder_for, for_answers, for_callers or for_answers)

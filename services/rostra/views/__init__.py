@@ -21,6 +21,7 @@ In data flow order, from the catalog to a reader:
 ``link_hub``       the hub of a linked cluster
 ``preloader``      keeps the views of all nodes and services, for a server's separate DNS
 ``instances``      the instances of a service as gRPC responses, for watches and for stale or blocking reads
+``query_results``  reuses the results of prepared queries, which have no view
 ``elections``      leader election for the gRPC method ``Elect``
 ``key_progress``   when a gRPC watch of keys sends a progress message
 ``servers``        all other requests to the servers: which one gets a request, how long it is held, and whether it is repeated

@@ -117,8 +117,8 @@ NOT_SENT: Final = {
         "for calls between agents",
         "RequestHeader.secondary",
         "ConsensusServiceGetStatusRequest.ticket_for",
-        "ListKeyValuesRequest.packed_layout",
-        *_fields("ExecuteQueryRequest", "forwarded allow_parent"),
+        *_in_each("Request.packed_layout", "ListKeyValues ListQueries"),
+        *_fields("ExecuteQueryRequest", "forwarded allow_parent known_version"),
         *_fields("GetKeysRequest", "tokens prefixes"),
     ),
     **_because(
@@ -167,8 +167,9 @@ NOT_COMPARED: Final = {
         "the result of a field in NOT_SENT, or of a batch",
         *_fields("KeyResult", "refusal ask_alone listed"),
         "GetKeysResponse.by_own_tokens",
-        "ExecuteQueryResponse.is_parent",
+        *_fields("ExecuteQueryResponse", "is_parent version unchanged"),
         "ListKeyValuesResponse.packed_records",
+        "ListQueriesResponse.packed_queries",
         *_fields("QueryResponse", "code answers authorities additionals truncated"),
     ),
     **_because(

@@ -50,7 +50,7 @@ class Queries:
     ) -> Result[QueryResult]:
         assert without_outputs, "error pages as outputs would make the answer too large"
         await self.answers.wait()
-        if datacenter == "dc9":
+        if query == "unreachable":
             raise NoPath
         self.asked.append((query, datacenter, TOKEN.get(), source))
         self.levels.append(options.consistency)
@@ -83,7 +83,7 @@ async def test_a_query_gives_addresses_with_its_ttl() -> None:
     assert lines(answer.answer) == ["Q.query.consul. A 10.0.0.1"]
     assert answer.answer[0].ttl == 17
     assert (await world.ask("plain.query.consul")).answer[0].ttl == 3
-    assert world.queries.asked[0] == ("q", "dc1", "of dns", QuerySource("agent", "10.9.9.9"))
+    assert world.queries.asked[0] == ("q", "", "of dns", QuerySource("agent", "10.9.9.9"))
 
 
 async def test_srv_records_name_the_datacenter_that_answered() -> None:
@@ -188,9 +188,9 @@ async def test_questions_of_a_client_that_wait_together_share_an_execution() -> 
 
 
 async def test_a_failure_is_shared_too() -> None:
-    world = World(datacenter="dc9")
+    world = World()
     async with asyncio.TaskGroup() as tasks:
-        waiting = [tasks.create_task(world.ask("q.query.consul")) for _ in range(3)]
+        waiting = [tasks.create_task(world.ask("unreachable.query.consul")) for _ in range(3)]
     assert {task.result().rcode() for task in waiting} == {dns.rcode.SERVFAIL}
 
 

@@ -7,6 +7,7 @@ Offers: DnsService.
 
 import json
 import os
+from collections.abc import Callable
 
 from msgspec.structs import asdict, replace
 
@@ -20,6 +21,7 @@ from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.handlers import Handlers
 from rostra.config.effective import as_debug_config
+from rostra.dns.absent_names import AbsentNames
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.distances import NodeDistances
 from rostra.dns.explainer import Readers
@@ -38,6 +40,10 @@ lazy from rostra.agent.workers import DnsWorkers
 def build(process: ProcessContext, members: GossipClient, views: Views) -> Dns:
     hub, token, has_acl = views.hub, process.dns_token, process.tokens is not None
     settings = _settings(process)
+
+    def permissions() -> TokenPermissions | None:
+        return hub.callers.cached_permissions(token()) if has_acl else EVERYBODY
+
     role = DnsRole(
         LimitedReader(hub, hub.callers, token) if has_acl else hub,
         settings,
@@ -45,17 +51,18 @@ def build(process: ProcessContext, members: GossipClient, views: Views) -> Dns:
         datacenters=LimitedDatacenters(views.datacenters, token) if has_acl else views.datacenters,
         distances=NodeDistances(process.identity.name, members),
         for_callers=Readers(LimitedReader(hub, hub.callers, TOKEN.get), LimitedDatacenters(views.datacenters, TOKEN.get)),
-        queries=QueryRunner(views.queries, process.identity.name, token),
+        queries=QueryRunner(views.queries, process.identity.name, token, views.catalog_version),
         ports=process.ports("dns"),
-        knows_token=lambda: not has_acl or hub.callers.cached_permissions(token()) is not None,
+        knows_token=lambda: permissions() is not None,
         first_lookups=FirstLookups(hub) if _preloads(process) else None,
+        absent_names=AbsentNames(hub, permissions, views.catalog_version) if _preloads(process) else None,
     )
     process.reloader.register(lambda new: replace(settings, **asdict(new.dns)), prepare=role.prepare)
     handlers = Handlers()
     handlers.add(add_DnsServiceServicer_to_server, role.servicer)
     has_workers = settings.workers > 1 and any(not address.startswith(UNIX) for address in settings.addresses)
     workers = _build_workers(process) if has_workers else None
-    preloader = _build_preloader(process, hub) if _preloads(process) else None
+    preloader = _build_preloader(process, hub, permissions) if _preloads(process) else None
     return Dns(role=role, parts=tuple(filter(None, (role, workers, preloader))), handlers=handlers, preloader=preloader)
 
 
@@ -75,10 +82,7 @@ def _preloads(process: ProcessContext) -> bool:
     return process.identity.server and wiring.is_here("dns") and not wiring.is_here("catalog")
 
 
-def _build_preloader(process: ProcessContext, hub: Hub) -> Preloader:
-    def permissions() -> TokenPermissions | None:
-        return EVERYBODY if process.tokens is None else hub.callers.cached_permissions(process.dns_token())
-
+def _build_preloader(process: ProcessContext, hub: Hub, permissions: Callable[[], TokenPermissions | None]) -> Preloader:
     # Without stale reads, each lookup needs the catalog anyway.
     return Preloader(hub, permissions, is_useful=lambda: process.reloader.loaded.settings.dns.allow_stale)
 

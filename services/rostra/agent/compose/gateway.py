@@ -29,7 +29,6 @@ from rostra.agent.upstream.elections import Elections
 from rostra.agent.upstream.members import RaftByConsensus, RaftByGossip, RaftInProcess
 from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.first_use import lazy_proxy
-from rostra.common.model.consistency import Consistency
 from rostra.common.model.servers import RaftSource
 from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.agent import AgentClient
@@ -50,7 +49,6 @@ from rostra.gateway.role import GatewayRole
 from rostra.v1 import agent_pb2, agent_pb2_grpc, processes_pb2_grpc
 from rostra.views.access.callers import current_caller
 lazy from rostra.agent.layout.without_local import build_stand_in
-lazy from rostra.catalog.role import CatalogRole
 lazy from rostra.common.role_clients.consensus import ConsensusClient
 lazy from rostra.common.role_clients.console import ConsoleClient
 lazy from rostra.common.role_clients.snapshot import SnapshotClient
@@ -152,7 +150,7 @@ def build_http(
         leader_version=lambda: raft.known_leader() or raft.version(),
         peers_version=raft.version,
         raft_version=raft.version if colocated.consensus else _changes_of(process, "consensus", None),
-        catalog_version=partial(_in_process_version, catalog.role) if catalog else hub.stream.current_version,
+        catalog_version=views.catalog_version,
         datacenters_version=partial(_datacenters_version, views, members_version),
         callers=hub.callers,
         tokens=process.tokens,
@@ -176,11 +174,6 @@ def _changes_of(process: ProcessContext, role: str, service: Service[Any] | None
     """Returns the function that reads a role's count of changes. ``service`` is the role, if it runs in this process."""
     count = service.hint if service else process.count_of(role)
     return count.mark if count else lambda *subjects: None
-
-
-def _in_process_version(catalog: CatalogRole) -> int | None:
-    """Returns the index that the catalog has applied, if a default read would not have to wait for a later one."""
-    return catalog.driver.applied.index if catalog.small_reads.fresh_now(Consistency.DEFAULT) else None
 
 
 def _datacenters_version(views: Views, members_version: Callable[[], object]) -> object:

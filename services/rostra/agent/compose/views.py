@@ -16,6 +16,7 @@ from rostra.agent.upstream.members import ServersByGossip
 from rostra.agent.upstream.own_catalog import OwnCatalogFirst
 from rostra.agent.upstream.wan_addresses import translating_queries
 from rostra.agent.vitals import lag_of_datacenters
+from rostra.common.model.consistency import Consistency
 from rostra.common.model.wan_addresses import with_wan_addresses
 from rostra.common.part import Part
 from rostra.common.role_clients.catalog import CatalogClient
@@ -77,6 +78,7 @@ def build(process: ProcessContext, members: GossipClient, catalog: Service[Catal
         parts=tuple(filter(None, (discovered, own_first, _HubRunner(hub), datacenters if label != "local" else None))),
         measures={"stale_views": hub.health.lag, "stale_remote_views": lambda: lag_of_datacenters(datacenters.in_use())},
         hub=hub,
+        catalog_version=partial(_in_process_version, catalog.role) if catalog else hub.stream.current_version,
         datacenters=datacenters,
         upstreams=upstreams,
         own_first=own_first,
@@ -89,6 +91,8 @@ def build(process: ProcessContext, members: GossipClient, catalog: Service[Catal
 class Views(Component, frozen=True, kw_only=True):
     hub: Hub
     """Serves reads and writes for this datacenter."""
+    catalog_version: Callable[[], object]
+    """Returns a value that changes with each commit, or None unless the catalog is on this host and has every acknowledged write."""
     datacenters: DatacenterViews
     upstreams: Upstreams
     """The catalogs that the hub can use."""
@@ -103,6 +107,11 @@ class Views(Component, frozen=True, kw_only=True):
     def discovered(self) -> ServersByGossip | None:
         """The servers in the member list, or None if the catalogs are configured."""
         return self.upstreams if isinstance(self.upstreams, ServersByGossip) else None
+
+
+def _in_process_version(catalog: CatalogRole) -> int | None:
+    """Returns the index that the catalog has applied, if a default read would not have to wait for a later one."""
+    return catalog.driver.applied.index if catalog.small_reads.fresh_now(Consistency.DEFAULT) else None
 
 
 def _discover_servers(process: ProcessContext, members: GossipClient, is_served: Callable[[], bool]) -> ServersByGossip:

@@ -8,6 +8,7 @@ https://developer.hashicorp.com/consul/api-docs/query#failover
 """
 
 import asyncio
+import hashlib
 import random
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -32,9 +33,10 @@ from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.check_credentials import masked
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.proto_queries import query_to_proto
-from rostra.common.model.queries import PreparedQuery, QueryFailover
+from rostra.common.model.queries import MAX_REUSE_S, PreparedQuery, QueryFailover
+from rostra.common.model.topics import Topic, TopicKind
 from rostra.common.role_clients.calls import request_header
-from rostra.common.rpc.caller import TOKEN, acting_for
+from rostra.common.rpc.caller import LINK, TOKEN, acting_for
 from rostra.common.rpc.hold_time import HOLD_S, call_limit_s
 from rostra.common.rpc.pages import NamedPage, Page
 from rostra.errors import BadRequest, RostraError, Timeout, Unavailable
@@ -68,16 +70,20 @@ class QueryExecution:
                 await self._continue_in(page.after[0], query, request, response)
             else:
                 await self._find_page(page, query, request, response)
-            if not response.instances and not request.after and query.service.failover != QueryFailover():
+            if not (response.instances or response.unchanged or request.after) and query.service.failover != QueryFailover():
                 await self._fail_over(query, request, response)
         return response
 
     async def _find(
         self, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest, response: queries_pb2.ExecuteQueryResponse
     ) -> None:
-        """Adds the instances in this datacenter."""
+        """Adds the instances in this datacenter, unless the caller has them already."""
         caller, store = await self._access.caller(), self._driver.state.store
         response.meta.may_hide = may_hide_instances(caller, service=query.service.service)
+        version = self._version(query, request, caller)
+        if version and version == request.known_version:
+            response.version, response.unchanged = version, True
+            return
         # the node from which distances are measured; empty if the instances are not sorted by distance
         start = origin(store, request.near or query.service.near, request.agent, request.client)
         found: Iterable[ServiceInstance] = await self._selected(query, caller, store, 0 if start else request.limit)
@@ -89,6 +95,21 @@ class QueryExecution:
         await page.fill(response.instances, (("", each) for each in islice(found, min(request.limit, sys.maxsize) or None)), convert)
         async for _ in in_slices(found if start else ()):
             pass  # frees the instances beyond the limit one by one: 100,000 in one step take 0.15 s
+        if response.instances:  # without any, the query may fail over
+            response.version = version
+
+    def _version(self, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest, caller: Caller) -> bytes:
+        """Returns a digest of everything that selects the instances, or empty bytes if a result must not be reused. Distances change
+        without a log entry, and so does the validity of a token."""
+        expires_in_s = self._access.recheck_in_s()
+        is_expiring = expires_in_s is not None and expires_in_s < MAX_REUSE_S
+        if is_expiring or request.near or query.service.near or request.limit or request.HasField("forwarded") or LINK.get() is not None:
+            return b""
+        state = self._driver.state
+        indexes = (query.modify_index, state.topics.of(Topic(TopicKind.SERVICE, fold(query.service.service))))
+        # The stamp tells entries with the same index apart, as after a rollback of the log.
+        inputs = (indexes, state.stamp_of(max(indexes)), query.id, query.service, query.dns_ttl, caller.record_set())
+        return hashlib.blake2b(repr(inputs).encode(), digest_size=16).digest()
 
     async def _find_page(
         self, page: NamedPage, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest, response: queries_pb2.ExecuteQueryResponse

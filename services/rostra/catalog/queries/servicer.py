@@ -18,6 +18,7 @@ from rostra.catalog.store.store import fold
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.loop.time_slices import start_request
+from rostra.common.model.packed_instances import LAYOUT, pack_page
 from rostra.common.model.proto import consistency_from_proto
 from rostra.common.model.proto_queries import query_from_proto, query_to_proto
 from rostra.common.model.queries import PreparedQuery, QueryFailover, RemoveQuery, SetQuery
@@ -76,13 +77,14 @@ class QueryServicer(Servicer, queries_pb2_grpc.QueryServiceServicer):
                 response.queries.append(query_to_proto(_with_hidden_token(query, caller)))
             return response
 
-        def listed(query: PreparedQuery) -> queries_pb2.PreparedQuery | None:
-            return query_to_proto(_with_hidden_token(query, caller)) if _is_listed(query, caller) else None
-
         response.meta.may_hide = caller.hides_any(Resource.QUERY) and not _can_manage_tokens(caller)
         page = NamedPage(request, "queries", max_bytes=RAISED_BYTES)
         found = Entries(lambda: self._state.store, page).of_table(lambda store: store.queries)
-        await page.fill(response.queries, found, listed, await start_request())
+        listed = ((key, _with_hidden_token(query, caller) if query and _is_listed(query, caller) else None) for key, query in found)
+        if request.packed_layout == LAYOUT:
+            await page.fill(response.packed_queries, listed, lambda query: pack_page((query,)), await start_request())
+        else:
+            await page.fill(response.queries, listed, query_to_proto, await start_request())
         response.next = page.next
         return response
 
@@ -100,7 +102,8 @@ class QueryServicer(Servicer, queries_pb2_grpc.QueryServiceServicer):
             query = replace(query, token="", service=replace(query.service, failover=QueryFailover()))
         response = await self._execution.run(query, request)
         if not is_forwarded and not request.after:
-            metrics.QUERIES_EXECUTED.labels(("elsewhere" if response.failovers else "here") if response.instances else "nowhere").inc()
+            has_instances = response.instances or response.unchanged
+            metrics.QUERIES_EXECUTED.labels(("elsewhere" if response.failovers else "here") if has_instances else "nowhere").inc()
         response.meta.CopyFrom(self._reads.meta(RESPONSE_INDEX, consistency, may_hide=response.meta.may_hide))
         return response
 

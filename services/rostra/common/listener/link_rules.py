@@ -74,7 +74,7 @@ FIELDS: Final[Mapping[str, Fields]] = {
     "ListChecksRequest": _keep("header options node service state node_meta paged after without_check_outputs", clear="near"),
     "ListInventoryRequest": _keep("header options paged after"),
     "ExecuteQueryRequest": _keep(
-        "header options query limit forwarded without_check_outputs paged after", clear="near agent client allow_parent"
+        "header options query limit forwarded without_check_outputs paged after", clear="near agent client allow_parent known_version"
     ),
     # The IDs of queries and sessions are credentials too.
     "PreparedQuery": _keep("service dns_ttl", clear="id name session token template create_index modify_index"),

@@ -45,7 +45,7 @@ def unpack(data: bytes) -> tuple[Entry, ...]:
 
 
 def pack_page(page: Sequence[Any]) -> bytes:
-    """Packs records of one type, at least one: nodes, summaries, instances, checks or keys."""
+    """Packs records of one type, at least one: nodes, summaries, instances, checks, keys or prepared queries."""
     if isinstance(page[0], Check):
         return _encode(_check_rows(page))
     if isinstance(page[0], ServiceInstance):

@@ -8,6 +8,9 @@ from msgspec import Struct
 NAME_PREFIX_MATCH: Final = "name_prefix_match"
 """The only type of template."""
 
+MAX_REUSE_S: Final = 10.0
+"""How long the result of a query may be reused without a request. A token that expires sooner gets no reusable result."""
+
 EMPTY_MAPPING: Final[Mapping[str, str]] = frozendict()
 
 

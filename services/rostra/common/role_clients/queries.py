@@ -7,6 +7,7 @@ from msgspec import Struct
 
 from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.catalog import ServiceInstance
+from rostra.common.model.packed_instances import LAYOUT, unpack_page
 from rostra.common.model.proto import instance_from_proto
 from rostra.common.model.proto_queries import query_from_proto, query_to_proto
 from rostra.common.model.queries import PreparedQuery
@@ -39,6 +40,12 @@ class QueryResult(Struct, frozen=True):
     failovers: int
     sorted: bool = False
     is_parent: bool = False
+    version: bytes = b""
+    """Identifies the instances, apart from their order. Empty if the result must not be reused."""
+    is_unchanged: bool = False
+    """Whether the result has the caller's ``known_version``. ``instances`` is then empty."""
+    message_bytes: int = 0
+    """The size of the response, if it has a version."""
 
 
 class QueryClient(ServerClient):
@@ -64,12 +71,13 @@ class QueryClient(ServerClient):
 
     async def list(self, options: ReadOptions = DEFAULT, *, query_id: str = "") -> Result[Sequence[PreparedQuery]]:
         """Returns the query with this ID, or else all queries sorted by ID. The list is empty if there is none."""
-        request = queries_pb2.ListQueriesRequest(options=options_to_proto(options), id=query_id)
+        request = queries_pb2.ListQueriesRequest(options=options_to_proto(options), id=query_id, packed_layout=LAYOUT)
         meta: Any = None
         found: dict[str, PreparedQuery] = {}
         async for page in self._pages("ListQueries", request, wait_s=blocking_s(options)):
             meta = meta or page.meta
             found |= {query.id: query_from_proto(query) for query in page.queries}
+            found |= {query.id: query for packed in page.packed_queries for query in unpack_page(PreparedQuery, packed)}
         return result_from(list(found.values()), meta)
 
     async def execute(
@@ -82,6 +90,7 @@ class QueryClient(ServerClient):
         source: QuerySource = QuerySource(),  # noqa: B008 (frozen)
         without_outputs: bool = False,
         allow_parent: bool = False,
+        known_version: bytes = b"",
         timeout_s: float = 0.0,
     ) -> Result[QueryResult]:
         """Executes the query with this ID or name, and returns at most ``limit`` instances, or all if it is 0. ``near`` overrides the
@@ -96,12 +105,22 @@ class QueryClient(ServerClient):
             client=source.address,
             without_check_outputs=without_outputs,
             allow_parent=allow_parent,
+            known_version=known_version,
         )
         # The timeout in the header also bounds failover to other datacenters, so it must not shrink with a short hold time.
         response = await self._call("ExecuteQuery", request, timeout_s=timeout_s or call_limit_s(self._servers.hold_s))
         instances = [instance_from_proto(instance) async for instance in in_slices(response.instances)]
         found = QueryResult(
-            response.service, instances, response.dns_ttl, response.datacenter, response.failovers, response.sorted, response.is_parent
+            response.service,
+            instances,
+            response.dns_ttl,
+            response.datacenter,
+            response.failovers,
+            response.sorted,
+            response.is_parent,
+            response.version,
+            response.unchanged,
+            response.ByteSize() if response.version else 0,
         )
         return result_from(found, response.meta)
 

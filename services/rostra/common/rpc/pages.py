@@ -52,7 +52,7 @@ class Page:
         """Counts the size of a field that every page has."""
         self._size += size_in_list(message)
 
-    def add[M: Message](self, field: MutableSequence[M], key: PageKey, message: M) -> bool:
+    def add[M: Message | bytes](self, field: MutableSequence[M], key: PageKey, message: M) -> bool:
         """Appends the entry to ``field``. Returns False if it belongs to the next page."""
         if not self._admits(key, size_in_list(message)):
             return False
@@ -86,7 +86,7 @@ class Page:
         self._last = key
         return True
 
-    async def fill[M: Message, R](
+    async def fill[M: Message | bytes, R](
         self,
         field: MutableSequence[M],
         entries: Iterable[tuple[PageKey, R | None]],
@@ -155,9 +155,9 @@ def first_page[M: Message](field: MutableSequence[M], messages: Iterable[M], key
     return page.next
 
 
-def size_in_list(message: Message) -> int:
+def size_in_list(message: Message | bytes) -> int:
     """Returns the bytes of a message in a repeated field, with its tag and its length."""
-    size = message.ByteSize()
+    size = len(message) if isinstance(message, bytes) else message.ByteSize()
     return 2 + size.bit_length() // 7 + size
 
 

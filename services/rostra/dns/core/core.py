@@ -179,7 +179,7 @@ class Core:
         epoch: int = 0,
         reshuffle: bool = True,
         query_results: PreparedQueryResults = NO_QUERIES,
-        previous_outcome: MissingView | None = None,
+        previous_outcome: MissingView | MissingQuery | None = None,
         seed: float = 0.0,
     ) -> Outcome:
         """Returns the response to ``message``, or what has to happen first.
@@ -232,8 +232,7 @@ class Core:
         try:
             answer = refusal(request, settings) or answer_question(question)
         except (MissingView, MissingQuery) as missing:
-            if type(missing) is MissingView:
-                missing.parsed = (request, zone, form)
+            missing.parsed = (request, zone, form)
             return missing.with_traceback(None)  # a traceback would form a reference cycle with the caller's frame
         if is_leaderless and answer.authoritative:
             answer = replace(answer, error=_stale(answer))

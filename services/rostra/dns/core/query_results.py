@@ -5,6 +5,9 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from rostra.common.model.catalog import ServiceInstance
+from rostra.dns.core.names import Form
+from rostra.dns.core.wire import Request
+from rostra.dns.core.zone import Zone
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +35,10 @@ NO_QUERIES: Final[PreparedQueryResults] = frozendict()
 
 
 class MissingQuery(Exception):
-    """The answer needs a prepared query that has yet to be executed. The caller executes it, and then tries again."""
+    """The answer needs a prepared query that has yet to be executed. The caller executes it, and then tries again. ``parsed`` holds the
+    parsed request, so that it need not be parsed twice."""
+
+    parsed: tuple[Request, Zone, Form | None] | None = None
 
     def __init__(self, query: str) -> None:
         super().__init__(query)

@@ -147,6 +147,8 @@ class WatchDriver:
         self._live_waiters: dict[TopicSubscription, set[asyncio.Future[None]]] = {}
         self._stopped = False
         self._hint = hint
+        self._unconfirmed_mark: HintValue | None = None
+        """The last hint that ``current_version`` could not return."""
         self._sent_mark: HintValue | None = None
         """The hint just before the last default barrier was sent."""
         self._reusable: tuple[HintValue, Barrier] | None = None
@@ -247,7 +249,14 @@ class WatchDriver:
     def current_version(self) -> HintValue | None:
         """Returns the read index on this host, if the server is known to have applied it. Even its stale reads are then up to date."""
         mark = self.read_hint()
-        return mark if mark and self.is_reporting() and mark[1] <= max(self._contact.applied_index, self.applied.index) else None
+        if not (mark and self.is_reporting()):
+            return None
+        if mark[1] <= max(self._contact.applied_index, self.applied.index):
+            return mark
+        if mark == self._unconfirmed_mark:  # reads are more frequent than commits, so do not wait for the next heartbeat
+            self._probe()
+        self._unconfirmed_mark = mark
+        return None
 
     @property
     def can_read_fresh_without_barrier(self) -> bool:

@@ -128,7 +128,7 @@ def writes(rng, session, policy, token, backup):
     ]
 
 
-def reads(rng, routes, session, policy, token):
+def reads(rng, routes, session, policy, token, query_id):
     """Yields each route without parameters, with each one, and with random pairs. A parameter without a value here fails the test."""
     names = {
         "key": ["app/a", "app/b", "app/"],
@@ -139,6 +139,7 @@ def reads(rng, routes, session, policy, token):
         "accessor": ["self", token],
         "policy": [policy],
         "name": ["narrow"],
+        "query": [query_id],
         **{name: [policy] for name in ("role", "rule")},
     }
     for route in routes:
@@ -156,8 +157,9 @@ def reads(rng, routes, session, policy, token):
 
 
 def without(response, *names):
-    if response.body.lstrip(b"{\n ").startswith(b'"Usage"'):  # it repeats the headers of freshness in its body
-        response, names = response._replace(body=json.loads(response.body)["Usage"]), (*names, "Content-Length")
+    if b'"ConsistencyLevel"' in response.body:  # the usage and an explained query repeat the headers of freshness in their body
+        body = json.loads(response.body)
+        response, names = response._replace(body=body.get("Usage") or body["Query"]), (*names, "Content-Length")
     return response._replace(headers={name: value for name, value in response.headers.items() if name not in names})
 
 
@@ -200,9 +202,11 @@ async def test_each_path_responds_as_a_consistent_read_does(layout, is_whole, mo
     monkeypatch.setattr("rostra.gateway.api.operator.node_coordinates.CACHE_S", 0)  # on every path, "near" may lag by this time
     async with live_node(layout, monkeypatch) as node, node.new_gateway() as client:
         session, policy, token = await fill(client)
+        definition = {"Name": "q", "Session": session, "Token": NARROW, "Service": {"Service": "web"}}
+        query = (await client.write("/v1/query", definition, "POST"))["ID"]
         backup = (await client.ask("/v1/snapshot")).body
         routes = [each for each in client.gateway.table.routes if each.read or each.version]  # any other route has only the task
-        asked, steps = list(reads(rng, routes, session, policy, token)), writes(rng, session, policy, token, backup)
+        asked, steps = list(reads(rng, routes, session, policy, token, query)), writes(rng, session, policy, token, backup)
         if not is_whole:
             asked, steps = [each for each in asked if each[0] == "/v1/kv/app/a" or not each[1]], steps[:3]
         if layout == "separate":

@@ -25,6 +25,7 @@ from rostra.common.model.catalog import (
 from rostra.common.model.keys import KeyValue
 from rostra.common.model.packed_instances import LAYOUT, pack, pack_page, unpack, unpack_page
 from rostra.common.model.proto_topics import entry_from_proto, entry_to_proto
+from rostra.common.model.queries import PreparedQuery, QueryFailover, QueryTemplate, ServiceQuery
 from rostra.common.model.topics import Entry, Value
 from rostra.errors import Unavailable
 
@@ -50,6 +51,13 @@ def test_an_entry_arrives_as_it_does_in_protobuf() -> None:
 def test_other_fields_need_another_layout() -> None:
     assert (LAYOUT, zlib.crc32(repr(layout_of(ServiceInstance)).encode())) == (1, 1602055988), "adapt pack and unpack, and raise LAYOUT"
     assert (LAYOUT, zlib.crc32(repr([layout_of(ServiceSummary), layout_of(KeyValue)]).encode())) == (1, 3021402991), "raise LAYOUT"
+    assert (LAYOUT, zlib.crc32(repr(layout_of(PreparedQuery)).encode())) == (1, 1047647124), "raise LAYOUT"
+
+
+def test_a_prepared_query_arrives_whole() -> None:
+    service = ServiceQuery("web", QueryFailover(2, ("dc2",)), True, ("c",), "_ip", ("!a",), {"a": "b"}, written_empty=("Tags",))
+    query = PreparedQuery("id", "q", "session", "token", QueryTemplate("name_prefix_match", "^q", True), service, "5s", 1, 2)
+    assert unpack_page(PreparedQuery, pack_page([query])) == [query]
 
 
 @pytest.mark.parametrize(

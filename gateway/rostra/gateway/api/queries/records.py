@@ -1,9 +1,11 @@
 """The JSON of prepared queries and of their results (https://developer.hashicorp.com/consul/api-docs/query). Empty lists and maps are
 null, unless they were written as empty."""
 
-from collections.abc import Mapping, Sized
+import random
+from collections.abc import Mapping, Sequence, Sized
 
 from msgspec import UNSET, Raw, Struct, UnsetType, field
+from msgspec.structs import replace
 
 from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.catalog import ServiceInstance
@@ -140,9 +142,24 @@ def explained_json(query: PreparedQuery, consistency: Consistency) -> bytes:
     return _with_freshness(ExplainedRecord(query_record(query)), consistency)
 
 
-async def found_json(found: QueryResult, consistency: Consistency) -> bytes:
-    """Encodes the result of a query. It yields to the event loop regularly, because there may be thousands."""
+class EncodedResult(Struct, frozen=True):
+    """The result of a query, with the JSON of its instances in ``nodes`` instead of ``found.instances``."""
+
+    found: QueryResult
+    nodes: Sequence[bytes]
+
+
+async def encode_result(found: QueryResult) -> EncodedResult:
+    """Encodes the instances of a result. It yields to the event loop regularly, because there may be thousands."""
     nodes = [encode_json(_instance_record(each, found.datacenter)) async for each in in_slices(found.instances)]
+    return EncodedResult(replace(found, instances=()), nodes)
+
+
+def found_json(result: EncodedResult, consistency: Consistency) -> bytes:
+    """Returns the response body. A result that may be reused is shuffled again."""
+    found, nodes = result.found, result.nodes
+    if found.version:
+        nodes = sorted(nodes, key=lambda _: random.random())
     record = FoundRecord(found.service, Raw(join_list(nodes)), QueryDnsRecord(found.dns_ttl), found.datacenter, found.failovers)
     return _with_freshness(record, consistency)
 
