@@ -152,6 +152,7 @@ class Hub:
         self.peek = views.peek
         self.peek_node = views.peek_node
         self.subscribe = views.subscribe
+        self.has_view = views.has_view
         self.read_once = self._one_shot_reads.read_once
         self.barrier = stream.barrier
         self.immediate_barrier = stream.immediate_barrier

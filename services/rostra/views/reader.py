@@ -108,7 +108,12 @@ class BarrierReader(Reader, Protocol):
 
     def read_once(self, topic: Topic, on_done: ReadCallback, consistency: Consistency = Consistency.STALE) -> bool:
         """Starts a read of one service or node that is as fresh as ``consistency`` demands; the caller needs no barrier and no ``peek``.
-        Returns False if the name is subscribed, or if no server is available now."""
+        Returns False if the name is subscribed, or if no server is available now. A session is read in this way too, unless the read is
+        stale."""
+        ...
+
+    def has_view(self, topic: Topic) -> bool:
+        """Whether the topic is subscribed or being read. Unlike ``peek``, this subscribes to nothing."""
         ...
 
     def subscribe(self, topics: Sequence[Topic]) -> None:

@@ -151,6 +151,8 @@ class SmallReads:
             return False
         if template.kind is TopicKind.SESSION and not _SESSION_ID.fullmatch(topic.name):
             return False  # the route validates and normalizes any other ID
+        if template.kind is TopicKind.SESSION and self._in_process is not None and self._reader.has_view(topic):
+            return False  # its index stays below that of all sessions, which the catalog would report
         return not isinstance(permissions, RecoveryPermissions) and not self._reads.results.has_served(
             ((topic,), template.lookup.key, template.filter_text)
         )

@@ -109,6 +109,9 @@ class CurrentViews:
         """Returns the subscription that serves a topic, and subscribes if necessary."""
         return self.resolver.find(topic, self._loop.time())[1]
 
+    def has_view(self, topic: Topic) -> bool:
+        return self._subscriptions.get(topic, self._loop.time()) is not None
+
     def is_subscribed(self, subscription: TopicSubscription) -> bool:
         """Whether the hub still follows the changes of this subscription."""
         return self._subscriptions.holds(subscription) and not subscription.is_one_shot

@@ -4,6 +4,7 @@ import asyncio
 from contextlib import asynccontextmanager
 
 from rostra.common.model.catalog import Node, Registration, Service
+from rostra.common.model.topics import Topic, TopicKind
 from rostra.dns.absent_names import AbsentNames
 from rostra.dns.first_lookups import FirstLookups
 from rostra.views.preloader import INTERVAL_S, Preloader
@@ -64,6 +65,8 @@ async def test_a_name_exists_directly_after_its_registration_in_any_spelling():
         await settle(client)
         assert [await resolve(client, name) for name in ("denied", "early")] == [["10.1.0.1"] * 2] * 2
         assert await client.node("parent") == "NOERROR"
+        empty_view = client.responder._absent_names.empty_view  # decides for a service that is not preloaded yet
+        assert [empty_view(Topic(TopicKind.SERVICE, name)) is None for name in ("early", "none")] == [True, False]
         stream = client.hub.stream._stream
         receive = stream.receive
 
