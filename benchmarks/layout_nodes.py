@@ -2,7 +2,7 @@
 
 import ssl
 import subprocess
-from collections.abc import Generator, Sequence
+from collections.abc import Callable, Generator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -55,13 +55,19 @@ def running_node(
             stack.callback(process.kill)
             return Agent(name, host, PORTS, process, token)
 
-        processes = [
-            start("server", server, *each.split(), "-server", "-bootstrap") for each in COMMANDS[ONE_PROCESS if is_consul else layout]
-        ]
-        eventually(lambda: is_registered(processes[-1]), START_S, f"{program.name} serves")
+        def wait(is_ready: Callable[[Agent], object]) -> None:
+            def exited() -> list[Agent]:
+                return [each for each in processes if each.process.poll() is not None]
+
+            eventually(lambda: exited() or is_ready(processes[-1]), START_S, f"{program.name} serves at {processes[-1].host}")
+            if ended := exited():
+                raise SystemExit(f"This command exited during its start: {ended[0].process.args!r}")
+
+        begin = "-bootstrap-expect=1" if any(flag.startswith("-init-from") for flag in settings) else "-bootstrap"
+        processes = [start("server", server, *each.split(), "-server", begin) for each in COMMANDS[ONE_PROCESS if is_consul else layout]]
+        wait(is_registered)
         if client or layout == REPLICA:
             words = [f"-retry-join={server}"] if client or is_consul else ["-roles=dns,gateway", f"-servers={server}"]
             processes.append(start("edge", edge, "agent", *words))
-            is_ready = is_registered if client else lambda agent: agent.get("/v1/catalog/nodes")
-            eventually(lambda: is_ready(processes[-1]), START_S, f"the second process of {program.name} serves")
+            wait(is_registered if client else lambda agent: agent.get("/v1/catalog/nodes"))
         yield Node(processes, Listener(processes[-1].host, PORTS.http, 0, PORTS.dns, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)))

@@ -49,7 +49,7 @@ UUID: Final = re.compile(rb"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _SIGNING_KEY: Final = ec.generate_private_key(ec.SECP256R1())
 _PUBLIC_KEY: Final = _SIGNING_KEY.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
 METHOD_CONFIG: Final = {"JWTValidationPubKeys": [_PUBLIC_KEY], "JWTSupportedAlgs": ["ES256"]}
-JWT: Final = jwt.encode({"sub": "benchmark", "iat": 1, "nbf": 1, "exp": 2**32}, _SIGNING_KEY, "ES256")
+JWT: Final = jwt.encode({"sub": "benchmark", "iat": 1, "nbf": 1, "exp": 2**32}, jwt.Key.load(_SIGNING_KEY, "ES256"))
 COORDINATE: Final = {"Vec": [0.001] * 8, "Error": 0.2, "Adjustment": 0, "Height": 0.0001}
 
 type Values = dict[str, str]
