@@ -206,7 +206,7 @@ class DnsCase(Case):
 
 def conditions_of(like: HttpCase) -> dict[str, Any]:
     """Returns the fields of a row that is compared with an HTTP row, and has the same conditions."""
-    return {name: getattr(like, name) for name in ("before", "after", "admin", "needs", "only_rostra")} | {"like": like}
+    return {name: getattr(like, name) for name in ("before", "after", "is_single", "admin", "needs", "only_rostra")} | {"like": like}
 
 
 def fill(text: str, values: Values) -> str:

@@ -176,7 +176,7 @@ _AGENT: Final = (
     write("PUT /v1/agent/check/fail/$new", before=[ADD_CHECK], after=[REMOVE_CHECK]),
     write("PUT /v1/event/fire/$new payload", expect="$new"),
     row("PUT /v1/agent/join/$server_host", admin=True),
-    row("PUT /v1/agent/reload", admin=True),
+    row("PUT /v1/agent/reload", admin=True, is_single=True),
     acl('PUT /v1/agent/token/replication {"Token":"$uuid"}'),
 )
 _OPERATOR: Final = (
@@ -189,14 +189,14 @@ _OPERATOR: Final = (
     row('POST /v1/operator/keyring {"Key":"$gossip_key"}', admin=True),
     row('PUT /v1/operator/keyring {"Key":"$gossip_key"}', admin=True),
     row(f'DELETE /v1/operator/keyring {{"Key":"{"A" * 43}="}}', admin=True),
-    row("GET /v1/snapshot", admin=True),
+    row("GET /v1/snapshot", admin=True, is_single=True),
     ours("GET /v1/console/watch?list=services", admin=True, is_endless=True, expect="}\n"),
     ours("GET /"),
     ours("GET /v1/openapi.json"),
     ours("GET /v1/openapi.html"),
 )
 _CONSOLE: Final = tuple(
-    ours(f"GET /v1/console/{target}", admin=True)
+    ours(f"GET /v1/console/{target}", admin=True, is_single=target.startswith("find"))
     for target in (
         "now", "services", "nodes", "instances?service=$service", "dns?name=$service.service.consul", "changes", "history?service=$service",
         "impact?node=$node", "locks", "find?q=$service", "cluster", "status", "traffic", "coordinates", "rights",

@@ -9,6 +9,7 @@ import itertools
 import math
 import resource
 import statistics
+import sys
 import time
 import zlib
 from collections import defaultdict
@@ -101,9 +102,9 @@ class Timer:
         return self.measured
 
     async def run_commands(self, cases: Sequence[Case]) -> Measured:
-        """A command starts a process, so it has no warm-up, and a third of the samples."""
+        """A command starts a process, so it has no warm-up."""
         for case in cases:
-            for _, which in turns(len(self._sides), math.ceil(self._effort.rounds / 3)):
+            for _, which in turns(len(self._sides), self._effort.rounds):
                 await self._sample(case, self._sides[which], is_warm_up=False)
         return self.measured
 
@@ -126,7 +127,7 @@ class Timer:
         if not self._is_wanted(case, side):
             return
         figures = self.measured[case.name, side.name]
-        if figures.error or (case.kind != "command" and figures.used_s > ENOUGH * self._effort.rounds * self._effort.seconds):
+        if figures.error or self._has_enough(case, figures):
             return
         try:
             async with asyncio.timeout(SAMPLE_LIMIT_S):
@@ -134,6 +135,14 @@ class Timer:
         except (WrongResponse, OSError, EOFError) as error:
             figures.error = LACKING if isinstance(error, Lacking) else str(error) or type(error).__name__
             figures.cpu_us.clear()
+            print(f"{case.name}, {side.name}: {figures.error}", file=sys.stderr, flush=True)
+
+    def _has_enough(self, case: Case, figures: Figures) -> bool:
+        """Commands and the rows that Consul lacks get a third of the samples."""
+        rounds = self._effort.rounds
+        if case.kind == "command" or case.only_rostra:
+            return len(figures.cpu_us) >= math.ceil(rounds / 3)
+        return figures.used_s > ENOUGH * rounds * self._effort.seconds
 
     def _is_wanted(self, case: Case, side: Side) -> bool:
         if side.is_consul:
@@ -154,7 +163,7 @@ class Timer:
 
         def calls(first: list[tuple[Call, Values]]) -> Iterator[tuple[Call, Values]]:
             yield from first
-            for values in itertools.cycle(items if case.is_repeatable and not self._alone else ()):
+            for values in itertools.cycle(items if case.is_repeatable and not (self._alone or case.is_single) else ()):
                 if time.perf_counter() > began + self._effort.seconds:
                     return
                 yield case.call(side, values, alone=False), values
