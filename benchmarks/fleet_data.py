@@ -127,7 +127,7 @@ def _rules(team: int) -> str:
     return "\n".join(f'{kind}_prefix "{prefix}" {{ policy = "{policy}" }}' for kind, prefix, policy in rules)
 
 
-def transactions(operations: Iterable[dict[str, Any]]) -> Iterator[Http]:
+def transactions(operations: Iterable[dict[str, Any]], token: str = MANAGEMENT) -> Iterator[Http]:
     source = iter(operations)
     while part := list(itertools.islice(source, IN_TRANSACTION)):
-        yield http("PUT", "/v1/txn", part)
+        yield http("PUT", "/v1/txn", part, token=token)

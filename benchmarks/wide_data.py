@@ -122,10 +122,10 @@ class Catalog:
         pools |= {"agent": [agent.node], "server_host": [node.processes[0].host], "url": [f"http://{agent.http_address}"]}
         if self.management:
             await self._store_access(listener)
-        await store_all(listener, data.transactions(self._nodes()), 4)
+        await store_all(listener, data.transactions(self._nodes(), self.management), 4)
         updates = ({"Node": name, "Coord": {**COORDINATE, "Height": self._random.random() / 100}} for name in pools["placed_node"])
         await store_all(listener, (self._http("PUT", "/v1/coordinate/update", body) for body in updates), 8)
-        await store_all(listener, data.transactions(itertools.chain(self._instances(), self._keys())), 4)
+        await store_all(listener, data.transactions(itertools.chain(self._instances(), self._keys()), self.management), 4)
         sessions = ({"Name": name, "TTL": "24h"} for name in pools["query_name"])
         await self._create("session", listener, "PUT /v1/session/create", sessions)
         named = zip(pools["query_name"], pools["service"], strict=False)
