@@ -175,7 +175,6 @@ CASES: Final = (
         'subscribe { subscription: 1 token: "$own_token" topic { kind: TOPIC_KIND_SERVICE name: "$service" } }',
         has="snapshot",
     ),
-    row("CatalogStreamService/GetBarrier", ""),
     row("SnapshotService/SaveSnapshot", "GET /v1/snapshot", has="data"),
     row("KeyValueService/GetKeys", "GET /v1/kv/$key", 'keys: "$key"', expect="$key"),
     row("KeyValueService/ListKeyValues", "GET /v1/kv/$prefix?recurse", 'prefix: "$prefix"'),
@@ -278,6 +277,7 @@ CASES: Final = (
 INTERNAL: Final = "only rostra's processes call it: the gRPC port does not offer it, and the rows that need it include its cost"
 REASONS: Final = {
     **{name: INTERNAL for name, path in PATHS.items() if ROWS[path].grpc_port is None},
+    "CatalogStreamService/GetBarrier": "needs the open Watch stream of a rostra process; default reads in five processes include its cost",
     "AgentService/StreamLogs": "sends nothing until the agent logs a line; its HTTP route has a row",
     "AgentService/Leave": http.ENDS_AGENT,
     "AgentService/ForceLeave": http.NEEDS_MEMBER,

@@ -146,7 +146,7 @@ CASES: Final = (
     row(
         "Registration.update",
         "",
-        lambda c, v: _within(_registered(v), lambda own: own.update(Service(v["new"], port=81))),
+        lambda c, v: _within(_registered(v), lambda own: own.update(Service(v["new"], port=81, checks=[Check(id="alive")]))),
         returns=False,
         **_WHOLE,
     ),
