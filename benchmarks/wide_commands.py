@@ -78,6 +78,7 @@ secure = partial(row, needs=Access.SECURE, admin=True, only_rostra=True)
 
 _CONFIGURATION: Final = {"agent.json": json.dumps({"data_dir": "data", "bind_addr": "127.0.0.1"})}
 _QUERY: Final = shlex.quote('{"Name":"$new","Service":{"Service":"$service"}}')
+_GRANT: Final = "grant $new -read-only -addr=$url"
 _SAVE: Final = "snapshot save saved.snap"
 _HISTORY: Final = (http.KEEP_HISTORY, http.PUT_VERSION, f"{http.PUT_VERSION}-changed")
 _NO_HISTORY: Final = (http.DELETE_VERSION, http.DROP_HISTORY)
@@ -156,13 +157,14 @@ CASES: Final = (
     acl("acl templated-policy preview -name=builtin/service -var=name:$service", only_rostra=True),
     acl("login -method=$method -bearer-token-file=jwt -token-sink-file=token", files={"jwt": "$jwt"}, is_silent=True),
     acl("logout -token=$secret", before=[http.LOGIN], is_silent=True),
-    secure("grant $new -read-only -addr=$url"),
+    secure(_GRANT),
+    secure("rotate token $new", first=[_GRANT]),
     secure("invite"),
     secure("invite list"),
     secure("invite revoke $id", before=[http.INVITE]),
     secure("node list"),
     secure("node grant $agent -policy=$policy_name"),
-    secure("link invite $new", after=[http.REVOKE_LINK]),
+    secure("link invite -policy=$policy_name $new", after=[http.REVOKE_LINK]),
     secure("link list", expect="$new", before=[http.INVITE_LINK], after=[http.REVOKE_LINK]),
     secure("link revoke $new", before=[http.INVITE_LINK]),
     secure("secrets export secrets"),
@@ -197,7 +199,6 @@ REASONS: Final = {
     "link add": http.NEEDS_CLUSTER,
     "link remove": http.NEEDS_CLUSTER,
     "acl bootstrap": http.ONLY_ONCE,
-    "rotate token": http.REPLACES_TOKEN,
     "rotate all": http.REPLACES_TOKEN,
     "move back": "needs a data directory that a stopped agent took over from Consul",
 }

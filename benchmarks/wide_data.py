@@ -144,7 +144,7 @@ class Catalog:
         text = "\n".join(f'{kind}_prefix "{prefix}" {{ policy = "{policy}" }}' for kind, prefix, policy in rules)
         await self._create("policy", listener, "PUT /v1/acl/policy", [{"Name": self.app, "Rules": text}])
         await self._create("token", listener, "PUT /v1/acl/token", [{"SecretID": APPLICATION, "Policies": [{"Name": self.app}]}])
-        policies = ({"Name": name, "Rules": f'key_prefix "{name}/" {{ policy = "write" }}'} for name in pools["policy_name"])
+        policies = ({"Name": name, "Rules": f'service "{name}" {{ policy = "read" }}'} for name in pools["policy_name"])
         await self._create("policy", listener, "PUT /v1/acl/policy", policies)
         linked = [{"Policies": [{"Name": name}]} for name in pools["policy_name"]]
         roles = ({"Name": name, **links} for name, links in zip(pools["role_name"], linked, strict=True))

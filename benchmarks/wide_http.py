@@ -32,7 +32,7 @@ DELETE_VERSION: Final = "DELETE /v1/kv/$new/key"
 LOGIN: Final = 'POST /v1/acl/login {"AuthMethod":"$method","BearerToken":"$jwt"}'
 INVITE: Final = 'PUT /v1/acl/invitation {"TTL":"1h"}'
 REVOKE_INVITATION: Final = "DELETE /v1/acl/invitation/$id"
-INVITE_LINK: Final = "PUT /v1/links/inbound/$new {}"
+INVITE_LINK: Final = 'PUT /v1/links/inbound/$new {"Policies":[{"Name":"$policy_name"}]}'
 REVOKE_LINK: Final = "DELETE /v1/links/inbound/$new"
 ACL_BODIES: Final = {
     "token": '{"Description":"$new","Policies":[{"Name":"$policy_name"}]}',
@@ -206,6 +206,7 @@ _ACL: Final = (
     acl("GET /v1/acl/token/self", admin=False),
     acl("GET /v1/acl/token/$token", expect="$token"),
     acl("GET /v1/acl/tokens"),
+    acl("GET /v1/acl/token-uses/$token", only_rostra=True),
     acl("GET /v1/acl/policy/$policy", expect="$policy"),
     acl("GET /v1/acl/policy/name/$policy_name", expect="$policy_name"),
     acl("GET /v1/acl/policies"),
