@@ -32,7 +32,7 @@ DELETE_VERSION: Final = "DELETE /v1/kv/$new/key"
 LOGIN: Final = 'POST /v1/acl/login {"AuthMethod":"$method","BearerToken":"$jwt"}'
 INVITE: Final = 'PUT /v1/acl/invitation {"TTL":"1h"}'
 REVOKE_INVITATION: Final = "DELETE /v1/acl/invitation/$id"
-INVITE_LINK: Final = 'PUT /v1/links/inbound/$new {"Policies":[{"Name":"$policy_name"}]}'
+INVITE_LINK: Final = 'PUT /v1/links/inbound/$new {"Policies":["$policy_name"]}'
 REVOKE_LINK: Final = "DELETE /v1/links/inbound/$new"
 ACL_BODIES: Final = {
     "token": '{"Description":"$new","Policies":[{"Name":"$policy_name"}]}',

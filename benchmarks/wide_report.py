@@ -162,11 +162,11 @@ def _growth(run: Run, limit: int) -> str:
         if large.cell.size == max(sizes) > min(sizes) and (first := small.get((large.name, replace(large.cell, size=min(sizes))))):
             pairs = ((large.ours_us, first.ours_us), (large.response_bytes, first.response_bytes), (large.consul_us, first.consul_us))
             factors[large.name].append([new / old if new and old else 1.0 for new, old in pairs])
-    grown = [(name, *map(statistics.geometric_mean, zip(*own, strict=True))) for name, own in factors.items()]
+    grown = {name: [statistics.geometric_mean(each) for each in zip(*own, strict=True)] for name, own in factors.items()}
     has_consul = {each.name for each in _with_ratio(run)}
     lines = [
         [f"`{name}`", cpu, response, consul if name in has_consul else None]
-        for name, cpu, response, consul in sorted(grown, key=lambda each: each[2] / each[1])
+        for name, (cpu, response, consul) in sorted(grown.items(), key=lambda item: item[1][1] / item[1][0])
         if cpu > GROWTH_NOISE * max(response, 1)
     ]
     return _table(["Row", "CPU time grows by", "Response grows by", "Consul's CPU time grows by"], lines[:limit])
