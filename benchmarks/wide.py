@@ -31,6 +31,7 @@ from typing import Final
 import machine
 import msgspec
 import pages
+import report
 import uvloop
 import wide_commands
 import wide_dns
@@ -107,7 +108,7 @@ async def measure(run: Run, sides: Sequence[Side], cases: Sequence[Case], option
 def measure_all(options: argparse.Namespace) -> Run:
     """The rows of a secure cluster do not depend on the catalog, so they run with the first size only."""
     run, began = Run(machine.describe(os.environ["PATH"])), time.monotonic()
-    if options.rostra:
+    if options.rostra and not options.install:
         run.about["rostra"] = options.rostra
     chosen = [case for case in CASES if case.kind in options.kinds and re.search(options.only, case.name)]
     if not chosen:
@@ -139,7 +140,9 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("-sizes", nargs="+", type=int, default=[100, 1000], metavar="NODES", help="each has five instances and ten keys")
     parser.add_argument("-seed", type=int, default=1, help="for the names")
     parser.add_argument("-client", action="store_true", help="send the requests to a client agent, and count its CPU time too")
-    parser.add_argument("-rostra", metavar="PATH", help="another rostra executable")
+    program = parser.add_mutually_exclusive_group()
+    program.add_argument("-rostra", metavar="PATH", help="another rostra executable")
+    program.add_argument("-install", action="store_true", help="install this tree first: commands start more slowly if it is editable")
     parser.add_argument("-rounds", type=int, default=3, help="samples of each row")
     parser.add_argument("-seconds", type=float, default=0.015, help="duration of a sample under a flood")
     parser.add_argument("-worst", type=int, default=10, metavar="ROWS", help="the length of each table")
@@ -148,6 +151,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("-list", action="store_true", help="print the names of the rows")
     parser.add_argument("-publish", action="store_true", help=f"write the means and the worst rows to {PAGE.name} in the documentation")
     options = parser.parse_args()
+    options.install |= options.publish
     if len(options.show or ()) > 2:
         parser.error("-show: one file or two")
     if options.rounds < 1:
@@ -170,7 +174,10 @@ def main() -> int:
         print(wide_report.text(runs[0], options.worst) if len(runs) == 1 else wide_report.comparison(runs[0], runs[1], options.worst))
         return 0
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the servers are stopped
-    run = measure_all(options)
+    with tempfile.TemporaryDirectory() as directory:
+        if options.install:
+            options.rostra = str(report.install(Path(directory)))
+        run = measure_all(options)
     print(wide_report.text(run, options.worst))
     if options.publish and not run.failures:
         publish(run)

@@ -8,6 +8,7 @@ import subprocess
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -25,7 +26,7 @@ LIMIT_S: Final = 50.0
 
 @dataclass(frozen=True)
 class CommandCase(Case):
-    """``line`` is the command line without the program. Each run has a new working directory."""
+    """``line`` is the command line without the program. Each run has a new working directory. ``$now`` is the time before ``first``."""
 
     kind = "command"
     line: str
@@ -49,6 +50,7 @@ class CommandCase(Case):
         return False
 
     def call(self, side: Side, values: Values, *, alone: bool) -> Call:
+        values["now"] = datetime.now(UTC).isoformat()
         directory = Path(tempfile.mkdtemp(dir=side.directory))
         own = {"CONSUL_HTTP_ADDR": side.node.processes[-1].http_address, "CONSUL_HTTP_TOKEN": side.token(admin=self.admin)}
         environment = {name: value for name, value in os.environ.items() if not name.startswith(("CONSUL_", "ROSTRA_"))} | own
@@ -124,7 +126,7 @@ CASES: Final = (
     row("kv import @keys.json", files={"keys.json": '[{"key":"$app-new/$new","flags":0,"value":"dmFsdWU="}]'}, after=[http.DELETE_KEY]),
     ours("kv history $new/key", before=_HISTORY, after=_NO_HISTORY),
     ours("kv diff $new/key", before=_HISTORY, after=_NO_HISTORY, codes=(0, 1), expect="changed"),
-    ours("kv rollback -yes -to=0s $new/key", before=_HISTORY, after=_NO_HISTORY),
+    ours("kv rollback -yes -to=$now $new/key", first=["kv put $new/key newest"], before=_HISTORY, after=_NO_HISTORY),
     ours("kv history enable $new/", admin=True, after=[http.DROP_HISTORY]),
     ours("kv history disable $new/", admin=True, before=[http.KEEP_HISTORY]),
     ours("kv history list", admin=True, expect="$new", before=[http.KEEP_HISTORY], after=[http.DROP_HISTORY]),
