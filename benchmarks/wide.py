@@ -63,6 +63,7 @@ def running(options: argparse.Namespace, size: int, access: Access) -> Generator
     command = [options.rostra] if options.rostra else ours.command
     systems = {name: Program(ours.name, command, 1 + 2 * number) for number, name in enumerate(options.layouts)}
     systems |= {} if access is Access.SECURE else {CONSUL: consul}
+    is_other = bool(options.rostra) and not options.install
     with tempfile.TemporaryDirectory() as directory, ExitStack() as stack, ThreadPoolExecutor() as pool:
 
         def start(name: str) -> Side:
@@ -76,7 +77,7 @@ def running(options: argparse.Namespace, size: int, access: Access) -> Generator
                     False,
                 )
             node = stack.enter_context(running_node(program, layout, own, network, settings=flags, token=token, client=client))
-            return Side(name, program, node, Catalog(size, options.seed, token), own)
+            return Side(name, program, node, Catalog(size, options.seed, token), own, may_lack_rows=is_other and name != CONSUL)
 
         yield list(pool.map(start, systems))
 

@@ -47,6 +47,8 @@ class Side:
     catalog: Catalog
     directory: Path
     """For the files of commands."""
+    may_lack_rows: bool
+    """Whether it is another version of rostra. For any other system, a missing route is an error."""
     idle_share: float = 0.0
     """The part of a core that it uses without requests."""
 
@@ -250,6 +252,6 @@ async def all_of(calls: Iterable[Awaitable[None]]) -> None:
 
 def _body(response: Response, status: int) -> bytes:
     if response.status != status:
-        is_unknown = response.status in (405, 501) or (response.status == 404 and b"Invalid URL path" in response.body)
+        is_unknown = response.status in (405, 501) or (response.status == 404 and not response.body)
         raise (Lacking if is_unknown else WrongResponse)(f"{response.status} {response.body[:200]!r}")
     return response.body

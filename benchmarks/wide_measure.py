@@ -133,7 +133,7 @@ class Timer:
             async with asyncio.timeout(SAMPLE_LIMIT_S):
                 await self._time(case, side, Figures() if is_warm_up else figures, self._items(case, side, is_warm_up=is_warm_up))
         except (WrongResponse, OSError, EOFError) as error:
-            figures.error = LACKING if isinstance(error, Lacking) else str(error) or type(error).__name__
+            figures.error = LACKING if isinstance(error, Lacking) and side.may_lack_rows else str(error) or type(error).__name__
             figures.cpu_us.clear()
             print(f"{case.name}, {side.name}: {figures.error}", file=sys.stderr, flush=True)
 
