@@ -82,6 +82,7 @@ _CONFIGURATION: Final = {"agent.json": json.dumps({"data_dir": "data", "bind_add
 _QUERY: Final = shlex.quote('{"Name":"$new","Service":{"Service":"$service"}}')
 _GRANT: Final = "grant $new -read-only -addr=$url"
 _SAVE: Final = "snapshot save saved.snap"
+_FAILING: Final = http.REGISTER.replace("passing", "critical")
 _HISTORY: Final = (http.KEEP_HISTORY, http.PUT_VERSION, f"{http.PUT_VERSION}-changed")
 _NO_HISTORY: Final = (http.DELETE_VERSION, http.DROP_HISTORY)
 
@@ -139,6 +140,8 @@ CASES: Final = (
     ours("query read $query"),
     ours("query list", expect="$query"),
     ours("changes"),
+    ours("sessions", admin=True, expect="$query_name"),
+    ours("checks", admin=True, expect="$new", before=[_FAILING], after=[http.DEREGISTER], codes=(0, 1, 2)),
     ours("explain $service", expect="$service"),
     ours("status", admin=True, codes=(0, 1, 2)),
     row("operator autopilot get-config", admin=True),
