@@ -47,6 +47,8 @@ class Side:
     catalog: Catalog
     directory: Path
     """For the files of commands."""
+    may_lack_rows: bool
+    """Whether it is another version of rostra. For any other system, a missing route is an error."""
     idle_share: float = 0.0
     """The part of a core that it uses without requests."""
 
@@ -206,7 +208,7 @@ class DnsCase(Case):
 
 def conditions_of(like: HttpCase) -> dict[str, Any]:
     """Returns the fields of a row that is compared with an HTTP row, and has the same conditions."""
-    return {name: getattr(like, name) for name in ("before", "after", "admin", "needs", "only_rostra")} | {"like": like}
+    return {name: getattr(like, name) for name in ("before", "after", "is_single", "admin", "needs", "only_rostra")} | {"like": like}
 
 
 def fill(text: str, values: Values) -> str:
@@ -250,6 +252,6 @@ async def all_of(calls: Iterable[Awaitable[None]]) -> None:
 
 def _body(response: Response, status: int) -> bytes:
     if response.status != status:
-        is_unknown = response.status in (405, 501) or (response.status == 404 and b"Invalid URL path" in response.body)
+        is_unknown = response.status in (405, 501) or (response.status == 404 and not response.body)
         raise (Lacking if is_unknown else WrongResponse)(f"{response.status} {response.body[:200]!r}")
     return response.body

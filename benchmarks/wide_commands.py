@@ -8,6 +8,7 @@ import subprocess
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -25,7 +26,7 @@ LIMIT_S: Final = 50.0
 
 @dataclass(frozen=True)
 class CommandCase(Case):
-    """``line`` is the command line without the program. Each run has a new working directory."""
+    """``line`` is the command line without the program. Each run has a new working directory. ``$now`` is the time before ``first``."""
 
     kind = "command"
     line: str
@@ -49,6 +50,7 @@ class CommandCase(Case):
         return False
 
     def call(self, side: Side, values: Values, *, alone: bool) -> Call:
+        values["now"] = datetime.now(UTC).isoformat()
         directory = Path(tempfile.mkdtemp(dir=side.directory))
         own = {"CONSUL_HTTP_ADDR": side.node.processes[-1].http_address, "CONSUL_HTTP_TOKEN": side.token(admin=self.admin)}
         environment = {name: value for name, value in os.environ.items() if not name.startswith(("CONSUL_", "ROSTRA_"))} | own
@@ -78,7 +80,9 @@ secure = partial(row, needs=Access.SECURE, admin=True, only_rostra=True)
 
 _CONFIGURATION: Final = {"agent.json": json.dumps({"data_dir": "data", "bind_addr": "127.0.0.1"})}
 _QUERY: Final = shlex.quote('{"Name":"$new","Service":{"Service":"$service"}}')
+_GRANT: Final = "grant $new -read-only -addr=$url"
 _SAVE: Final = "snapshot save saved.snap"
+_FAILING: Final = http.REGISTER.replace("passing", "critical")
 _HISTORY: Final = (http.KEEP_HISTORY, http.PUT_VERSION, f"{http.PUT_VERSION}-changed")
 _NO_HISTORY: Final = (http.DELETE_VERSION, http.DROP_HISTORY)
 
@@ -123,7 +127,7 @@ CASES: Final = (
     row("kv import @keys.json", files={"keys.json": '[{"key":"$app-new/$new","flags":0,"value":"dmFsdWU="}]'}, after=[http.DELETE_KEY]),
     ours("kv history $new/key", before=_HISTORY, after=_NO_HISTORY),
     ours("kv diff $new/key", before=_HISTORY, after=_NO_HISTORY, codes=(0, 1), expect="changed"),
-    ours("kv rollback -yes -to=0s $new/key", before=_HISTORY, after=_NO_HISTORY),
+    ours("kv rollback -yes -to=$now $new/key", first=["kv put $new/key newest"], before=_HISTORY, after=_NO_HISTORY),
     ours("kv history enable $new/", admin=True, after=[http.DROP_HISTORY]),
     ours("kv history disable $new/", admin=True, before=[http.KEEP_HISTORY]),
     ours("kv history list", admin=True, expect="$new", before=[http.KEEP_HISTORY], after=[http.DROP_HISTORY]),
@@ -136,6 +140,8 @@ CASES: Final = (
     ours("query read $query"),
     ours("query list", expect="$query"),
     ours("changes"),
+    ours("sessions", admin=True, expect="$query_name"),
+    ours("checks", admin=True, expect="$new", before=[_FAILING], after=[http.DEREGISTER], codes=(0, 1, 2)),
     ours("explain $service", expect="$service"),
     ours("status", admin=True, codes=(0, 1, 2)),
     row("operator autopilot get-config", admin=True),
@@ -156,13 +162,14 @@ CASES: Final = (
     acl("acl templated-policy preview -name=builtin/service -var=name:$service", only_rostra=True),
     acl("login -method=$method -bearer-token-file=jwt -token-sink-file=token", files={"jwt": "$jwt"}, is_silent=True),
     acl("logout -token=$secret", before=[http.LOGIN], is_silent=True),
-    secure("grant $new -read-only -addr=$url"),
+    secure(_GRANT),
+    secure("rotate token $new", first=[_GRANT]),
     secure("invite"),
     secure("invite list"),
     secure("invite revoke $id", before=[http.INVITE]),
     secure("node list"),
     secure("node grant $agent -policy=$policy_name"),
-    secure("link invite $new", after=[http.REVOKE_LINK]),
+    secure("link invite -policy=$policy_name $new", after=[http.REVOKE_LINK]),
     secure("link list", expect="$new", before=[http.INVITE_LINK], after=[http.REVOKE_LINK]),
     secure("link revoke $new", before=[http.INVITE_LINK]),
     secure("secrets export secrets"),
@@ -197,7 +204,6 @@ REASONS: Final = {
     "link add": http.NEEDS_CLUSTER,
     "link remove": http.NEEDS_CLUSTER,
     "acl bootstrap": http.ONLY_ONCE,
-    "rotate token": http.REPLACES_TOKEN,
     "rotate all": http.REPLACES_TOKEN,
     "move back": "needs a data directory that a stopped agent took over from Consul",
 }

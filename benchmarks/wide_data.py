@@ -49,7 +49,7 @@ UUID: Final = re.compile(rb"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _SIGNING_KEY: Final = ec.generate_private_key(ec.SECP256R1())
 _PUBLIC_KEY: Final = _SIGNING_KEY.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
 METHOD_CONFIG: Final = {"JWTValidationPubKeys": [_PUBLIC_KEY], "JWTSupportedAlgs": ["ES256"]}
-JWT: Final = jwt.encode({"sub": "benchmark", "iat": 1, "nbf": 1, "exp": 2**32}, _SIGNING_KEY, "ES256")
+JWT: Final = jwt.encode({"sub": "benchmark", "iat": 1, "nbf": 1, "exp": 2**32}, jwt.Key.load(_SIGNING_KEY, "ES256"))
 COORDINATE: Final = {"Vec": [0.001] * 8, "Error": 0.2, "Adjustment": 0, "Height": 0.0001}
 
 type Values = dict[str, str]
@@ -122,10 +122,10 @@ class Catalog:
         pools |= {"agent": [agent.node], "server_host": [node.processes[0].host], "url": [f"http://{agent.http_address}"]}
         if self.management:
             await self._store_access(listener)
-        await store_all(listener, data.transactions(self._nodes()), 4)
+        await store_all(listener, data.transactions(self._nodes(), self.management), 4)
         updates = ({"Node": name, "Coord": {**COORDINATE, "Height": self._random.random() / 100}} for name in pools["placed_node"])
         await store_all(listener, (self._http("PUT", "/v1/coordinate/update", body) for body in updates), 8)
-        await store_all(listener, data.transactions(itertools.chain(self._instances(), self._keys())), 4)
+        await store_all(listener, data.transactions(itertools.chain(self._instances(), self._keys()), self.management), 4)
         sessions = ({"Name": name, "TTL": "24h"} for name in pools["query_name"])
         await self._create("session", listener, "PUT /v1/session/create", sessions)
         named = zip(pools["query_name"], pools["service"], strict=False)
@@ -144,7 +144,7 @@ class Catalog:
         text = "\n".join(f'{kind}_prefix "{prefix}" {{ policy = "{policy}" }}' for kind, prefix, policy in rules)
         await self._create("policy", listener, "PUT /v1/acl/policy", [{"Name": self.app, "Rules": text}])
         await self._create("token", listener, "PUT /v1/acl/token", [{"SecretID": APPLICATION, "Policies": [{"Name": self.app}]}])
-        policies = ({"Name": name, "Rules": f'key_prefix "{name}/" {{ policy = "write" }}'} for name in pools["policy_name"])
+        policies = ({"Name": name, "Rules": f'service "{name}" {{ policy = "read" }}'} for name in pools["policy_name"])
         await self._create("policy", listener, "PUT /v1/acl/policy", policies)
         linked = [{"Policies": [{"Name": name}]} for name in pools["policy_name"]]
         roles = ({"Name": name, **links} for name, links in zip(pools["role_name"], linked, strict=True))

@@ -175,7 +175,6 @@ CASES: Final = (
         'subscribe { subscription: 1 token: "$own_token" topic { kind: TOPIC_KIND_SERVICE name: "$service" } }',
         has="snapshot",
     ),
-    row("CatalogStreamService/GetBarrier", ""),
     row("SnapshotService/SaveSnapshot", "GET /v1/snapshot", has="data"),
     row("KeyValueService/GetKeys", "GET /v1/kv/$key", 'keys: "$key"', expect="$key"),
     row("KeyValueService/ListKeyValues", "GET /v1/kv/$prefix?recurse", 'prefix: "$prefix"'),
@@ -215,7 +214,7 @@ CASES: Final = (
     row("SecretsService/ExportSecrets", "PUT /v1/operator/secrets/export"),
     row("SecretsService/ChangeBackupKey", "PUT /v1/operator/secrets/backup-key", 'key: "$backup_key"'),
     row("SecretsService/GetRecoveryMark", "GET /v1/operator/secrets", has=""),
-    row("LinkService/InviteLink", "PUT /v1/links/inbound/$new", 'name: "$new"'),
+    row("LinkService/InviteLink", "PUT /v1/links/inbound/$new", 'name: "$new" policies: "$policy_name"'),
     row("LinkService/RevokeLink", http.REVOKE_LINK, 'name: "$new"'),
     row("LinkService/ListLinks", "GET /v1/links"),
     row("QueryService/CreateQuery", "POST /v1/query", 'query { name: "$new" service { service: "$service" } }'),
@@ -242,6 +241,7 @@ CASES: Final = (
     row("AclService/GetAclRecord", "GET /v1/acl/token/$token", 'kind: ACL_KIND_TOKEN id: "$token"'),
     row("AclService/ListAclRecords", "GET /v1/acl/tokens", "kind: ACL_KIND_TOKEN"),
     row("AclService/SetAclRecord", "PUT /v1/acl/token", 'record { token { policies { name: "$policy_name" } } } create: true'),
+    row("AclService/ListTokenUses", "GET /v1/acl/token-uses/$token", 'accessor_id: "$token"', has=""),
     row("AclService/CloneAclToken", "PUT /v1/acl/token/$token/clone", 'accessor_id: "$token"'),
     row("AclService/DeleteAclRecord", "DELETE /v1/acl/token/$id", 'kind: ACL_KIND_TOKEN id: "$id"'),
     row("AclService/CreateInvitation", "PUT /v1/acl/invitation", "ttl_ns: 3600000000000"),
@@ -278,6 +278,7 @@ CASES: Final = (
 INTERNAL: Final = "only rostra's processes call it: the gRPC port does not offer it, and the rows that need it include its cost"
 REASONS: Final = {
     **{name: INTERNAL for name, path in PATHS.items() if ROWS[path].grpc_port is None},
+    "CatalogStreamService/GetBarrier": "needs the open Watch stream of a rostra process; default reads in five processes include its cost",
     "AgentService/StreamLogs": "sends nothing until the agent logs a line; its HTTP route has a row",
     "AgentService/Leave": http.ENDS_AGENT,
     "AgentService/ForceLeave": http.NEEDS_MEMBER,

@@ -32,7 +32,7 @@ DELETE_VERSION: Final = "DELETE /v1/kv/$new/key"
 LOGIN: Final = 'POST /v1/acl/login {"AuthMethod":"$method","BearerToken":"$jwt"}'
 INVITE: Final = 'PUT /v1/acl/invitation {"TTL":"1h"}'
 REVOKE_INVITATION: Final = "DELETE /v1/acl/invitation/$id"
-INVITE_LINK: Final = "PUT /v1/links/inbound/$new {}"
+INVITE_LINK: Final = 'PUT /v1/links/inbound/$new {"Policies":["$policy_name"]}'
 REVOKE_LINK: Final = "DELETE /v1/links/inbound/$new"
 ACL_BODIES: Final = {
     "token": '{"Description":"$new","Policies":[{"Name":"$policy_name"}]}',
@@ -176,7 +176,7 @@ _AGENT: Final = (
     write("PUT /v1/agent/check/fail/$new", before=[ADD_CHECK], after=[REMOVE_CHECK]),
     write("PUT /v1/event/fire/$new payload", expect="$new"),
     row("PUT /v1/agent/join/$server_host", admin=True),
-    row("PUT /v1/agent/reload", admin=True),
+    row("PUT /v1/agent/reload", admin=True, is_single=True),
     acl('PUT /v1/agent/token/replication {"Token":"$uuid"}'),
 )
 _OPERATOR: Final = (
@@ -189,14 +189,14 @@ _OPERATOR: Final = (
     row('POST /v1/operator/keyring {"Key":"$gossip_key"}', admin=True),
     row('PUT /v1/operator/keyring {"Key":"$gossip_key"}', admin=True),
     row(f'DELETE /v1/operator/keyring {{"Key":"{"A" * 43}="}}', admin=True),
-    row("GET /v1/snapshot", admin=True),
+    row("GET /v1/snapshot", admin=True, is_single=True),
     ours("GET /v1/console/watch?list=services", admin=True, is_endless=True, expect="}\n"),
     ours("GET /"),
     ours("GET /v1/openapi.json"),
     ours("GET /v1/openapi.html"),
 )
 _CONSOLE: Final = tuple(
-    ours(f"GET /v1/console/{target}", admin=True)
+    ours(f"GET /v1/console/{target}", admin=True, is_single=target.startswith("find"))
     for target in (
         "now", "services", "nodes", "instances?service=$service", "dns?name=$service.service.consul", "changes", "history?service=$service",
         "impact?node=$node", "locks", "find?q=$service", "cluster", "status", "traffic", "coordinates", "rights",
@@ -206,6 +206,7 @@ _ACL: Final = (
     acl("GET /v1/acl/token/self", admin=False),
     acl("GET /v1/acl/token/$token", expect="$token"),
     acl("GET /v1/acl/tokens"),
+    acl("GET /v1/acl/token-uses/$token", only_rostra=True),
     acl("GET /v1/acl/policy/$policy", expect="$policy"),
     acl("GET /v1/acl/policy/name/$policy_name", expect="$policy_name"),
     acl("GET /v1/acl/policies"),
