@@ -97,6 +97,13 @@ class Barriers[T]:
         lane.filling.requests += 1
         return lane.filling.future
 
+    def join_in_flight(self, consistency: Consistency) -> T:
+        """Adds a request to the barrier in flight, and returns its future. The caller must know that nothing was committed since that
+        barrier was sent."""
+        batch = self._lanes[consistency].in_flight[-1]
+        batch.requests += 1
+        return batch.future
+
     def in_flight(self, consistency: Consistency) -> bool:
         """Whether a barrier of this consistency is in flight, so that the next one has to wait."""
         return self._lanes[consistency].number != 0

@@ -153,7 +153,7 @@ class Hub:
         self.peek_node = views.peek_node
         self.subscribe = views.subscribe
         self.read_once = self._one_shot_reads.read_once
-        self.barrier = stream.barrier
+        self.barrier = stream.read_barrier
         self.immediate_barrier = stream.immediate_barrier
         self.mark_used = stream.activity.mark_used
 

@@ -46,3 +46,20 @@ async def test_a_barrier_ends_with_its_stream(world, hub):
     await until(lambda: catalog.subscribes)
     await hub.barrier(Consistency.CONSISTENT)
     assert hub.immediate_barrier(Consistency.DEFAULT, 1) is None
+
+
+async def test_a_read_shares_the_barrier_in_flight_until_the_next_commit(world, hub, hint):
+    catalog = world.serving()
+    catalog.barrier_gate.clear()
+    catalog.barriers.clear()
+    sent = hub.barrier(Consistency.DEFAULT)
+    await until(lambda: catalog.barriers)
+    assert hub.barrier(Consistency.DEFAULT) is sent
+    others = [hub.barrier(Consistency.CONSISTENT), hub.stream.barrier(Consistency.DEFAULT)]
+    hint.count_change("")
+    others.append(hub.barrier(Consistency.DEFAULT))
+    assert sent not in others
+    catalog.barrier_gate.set()
+    for other in others[1:]:
+        assert (await other).sent_seq > (await sent).reached_seq
+    await others[0]

@@ -192,6 +192,21 @@ class WatchDriver:
             raise self.no_leader_error()
         return self._join(consistency)
 
+    def read_barrier(self, consistency: Consistency) -> asyncio.Future[Barrier]:
+        """Like ``barrier``, but may return the one in flight: it serves later reads too, while the hint is the same as before it was sent.
+        Unlike ``barrier``, it does not prove that the server has handled earlier requests on the stream."""
+        if (
+            consistency is Consistency.DEFAULT
+            and self._sent_mark
+            and self.barriers.in_flight(consistency)
+            and self._sent_mark == self.read_hint()
+        ):
+            metrics.count_request()
+            self.mark_needed()
+            self._tallies[consistency].reads += 1
+            return self.barriers.join_in_flight(consistency)
+        return self.barrier(consistency)
+
     def _join(self, consistency: Consistency) -> asyncio.Future[Barrier]:
         now = self._loop.time()
         future = self.barriers.join(consistency, now)
