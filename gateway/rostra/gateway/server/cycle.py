@@ -146,7 +146,7 @@ class RequestCycle(ResponseWriter):
     def _start_without_task(self, route: Route) -> bool:
         """Starts the request as a view read or a small read. Returns False if it needs a task."""
         listener = self.listener
-        if (known_template := listener.router.template(self.head)) is not None and self._read_with_template(known_template):
+        if self._start_known_read(route):
             return True
         request = listener.guard.admit_now(route, self.head.request(bytes(self._body), self._protocol.peer))
         if request is None:
@@ -166,28 +166,28 @@ class RequestCycle(ResponseWriter):
             self._read_views(read, request.permissions)
         return True
 
-    def _read_with_template(self, template: ReadTemplate) -> bool:
-        """Serves a read with the template of an earlier request, and skips the steps that produced it. Returns False if that is not
-        possible. No permission check is needed here: a read's permissions only hide records, or are checked by the catalog."""
-        guard, head = self.listener.guard, self.head
-        assert head.parameters is not None
+    def _start_known_read(self, route: Route) -> bool:
+        """Serves a read with the prepared read or the template of an earlier request, and skips the steps that produced it. Returns False
+        if that is not possible. No permission check is needed here: the permissions of these reads only hide records, or are checked by the
+        catalog."""
+        guard, router, head = self.listener.guard, self.listener.router, self.head
+        if head.parameters is None:
+            return False
         secret = guard.secret_in(head.parameters, head.headers)
         if (permissions := guard.permissions_now(secret)) is None:
             return False
-        if (
-            not isinstance(template, KeyReadTemplate)
-            and (read := self.listener.router.known_read(head, permissions)) is not None
-            and read.results.index
-        ):
+        if route.read_shared_by is not None and (read := router.known_read(head, permissions)) is not None and read.results.index:
             self._read_views(read, permissions)
             return True
+        if (template := router.template(head)) is None:
+            return False
         # A key that is read repeatedly is served from a view. The reads of one loop iteration share a barrier.
         is_repeated = (
             isinstance(template, KeyReadTemplate)
             and self.listener.small_reads.is_repeated(head, template)
             and not (self.trace and is_recording())
         )
-        if is_repeated and (read := self.listener.router.key_read(head, secret, permissions)) is not None:
+        if is_repeated and (read := router.key_read(head, secret, permissions)) is not None:
             self.read_path = "view"
             fallback = partial(self._read_key_from_catalog, template, secret, permissions)
             self.listener.batches[template.consistency].join(KeyViewRead(self, read, permissions, fallback, _may_block=False))

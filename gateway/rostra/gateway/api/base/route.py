@@ -73,7 +73,7 @@ class Route(Struct, frozen=True):
     rated: RateLimiting = RateLimiting.ALWAYS
     read_shared_by: TopicKind | None = None
     """If set, requests share the result of ``read`` if their tokens may read the same records of this topic kind. ``read`` must then check
-    no permission, and must not depend on what a token may read of other kinds."""
+    no permission, and must not depend on what a token may read of other kinds. The route's ``permissions`` must only hide records."""
     is_read_only: bool = False
     """Whether the route changes nothing, although its method is not GET."""
     is_queued: bool = False

@@ -172,3 +172,10 @@ async def test_near_without_gossip_keeps_the_order(world: World) -> None:
         world.hub.register(name)
     setattr(world.gossip, "list_coordinates", unreachable)
     assert names((await world.get("/v1/catalog/nodes?near=n2")).json) == ["n1", "n2"]
+
+
+async def test_a_route_with_shared_reads_demands_no_permission(world: World) -> None:
+    """A repeated read of such a route skips the guard's check."""
+    shared = [route for route in world.role.table.routes if route.read_shared_by is not None]
+    assert shared
+    assert [route.path for route in shared if not all(each.hides for each in route.permissions)] == []
