@@ -1,4 +1,4 @@
-"""``rostra rotate token``: replaces a management token, and updates the secret in its file.
+"""``rostra rotate token``: replaces a management token, and updates the secret in its file. With a NAME, ``rotate_grant`` does the work.
 
 The file always contains a working token. A comment in it records the next step, so the same command can finish after a crash:
 
@@ -9,57 +9,70 @@ The file always contains a working token. A comment in it records the next step,
 5. Remove the comment.
 """
 
-import contextlib
-import json
-import os
-import re
 import shlex
 import uuid
-from collections.abc import Generator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from rostra.cli.acl.objects import TOKENS, AccessObjects, Object
-from rostra.cli.files import write_atomically
+from rostra.cli.acl.objects import COPIED_FIELDS, TOKENS, AccessObjects, Object
+from rostra.cli.acl.token_file import (
+    TO_CREATE,
+    TO_DELETE,
+    TOKEN_LINE_PREFIX,
+    TokenFile,
+    require_token_file,
+    token_file_lock,
+    token_of,
+    with_token,
+)
+from rostra.cli.commands import rotate_grant
 from rostra.cli.flags import Namespace, Parser, add_http_flags
-from rostra.cli.http_api import FORBIDDEN, Api, Refused
+from rostra.cli.http_api import Api
 from rostra.cli.output import print_line
-from rostra.common.files.locks import Taken, lock_file
-from rostra.errors import BadRequest, Conflict
+from rostra.errors import BadRequest
 
 MANAGEMENT_POLICY: Final = "00000000-0000-0000-0000-000000000001"
 CONFIGURED_DESCRIPTION: Final = "Master Token"
 """The description of a token that the leader has created from its configuration."""
 DEFAULT_FILE: Final = "admin.env"
-TOKEN_LINE_PREFIX: Final = "export CONSUL_HTTP_TOKEN="  # noqa: S105 (the start of a line)
-TO_CREATE: Final = "# rostra rotate token has yet to create this secret: "
-TO_DELETE: Final = "# rostra rotate token has yet to delete the token with this accessor ID: "
-COPIED_FIELDS: Final = ("Description", "Name", "Local", "ExpirationTime", "Policies", "Roles", "ServiceIdentities", "NodeIdentities",
-               "TemplatedPolicies")  # fmt: skip
-"""The fields that the new token copies from the old one."""
 
 
 def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "rotate token",
         """
-        Replaces the management token in use with a new one with the same permissions, and writes its secret into the file. Load the file
-        again afterwards, and replace its copies.
+        Creates a token with the same permissions as that of the grant NAME, and writes its secret into NAME.env. The old token works until
+        you end it. Instances that were registered with it stay registered.
+
+            rostra rotate token orders
+
+            rostra rotate token orders -finish
+
+        Without NAME, replaces the management token in use, and deletes the old one. Load the file again afterwards, and replace its copies.
 
             . admin.env && rostra rotate token && . admin.env
 
         The file always contains a valid token. If the command is interrupted, run it again.
         """,
+        arguments="[NAME]",
+        arguments_max=1,
     )
     add_http_flags(parser)
-    parser.value("file", f"The token file, created if missing. Defaults to {DEFAULT_FILE}.", metavar="path")
-    parser.switch("keep-old", "Keep the old token for applications that still use it.")
+    parser.value("file", f"The token file, created if missing. Defaults to NAME.env, or {DEFAULT_FILE}.", metavar="path")
+    parser.switch("finish", "With NAME: delete the old token, unless an instance or a session still needs it.")
+    parser.value(
+        "finish-in", "With NAME: let the old token expire after this time, even if it is still in use.", metavar="duration", default=None
+    )
+    parser.switch("keep-old", "Without NAME: keep the old token for applications that still use it.")
     options = parser.parse(arguments)
+    if options.arguments:
+        rotate_grant.rotate(options.arguments[0], options)
+        return
+    if options.finish or options.finish_in is not None:
+        raise BadRequest("-finish and -finish-in require the NAME of a grant", field="NAME")
     path = Path(options.file or DEFAULT_FILE)
-    if not options.file and not path.exists():
-        raise BadRequest(f"There is no {DEFAULT_FILE} in this directory: specify the file for the new token with -file", field="file")
-    if path.exists() and not path.is_file():
-        raise BadRequest(f"-file {path}: not a regular file, so the new token cannot be stored in it", field="file")
+    require_token_file(path, is_given=bool(options.file))
     with token_file_lock(path.resolve()):
         file = TokenFile(path)
         if not file.value(TO_DELETE):
@@ -114,61 +127,3 @@ def _delete(options: Namespace, file: TokenFile) -> None:
             tokens.delete(old)
         print_line(f"Deleted the old token {old}")
     file.write(secret, "")
-
-
-def with_token(options: Namespace, secret: str) -> Api:
-    """Returns a client for the same agent that uses only this token."""
-    environ = {name: value for name, value in os.environ.items() if not name.startswith("CONSUL_HTTP_TOKEN")}
-    return Api(Namespace(**{**vars(options), "token": secret, "token_file": ""}), environ)
-
-
-def token_of(api: Api) -> Object | None:
-    """Returns the record of the client's token, or None if it has no token or the cluster does not know it. Other failures raise an
-    error."""
-    if not api.has_token:
-        return None
-    try:
-        token: Object = json.loads(api.request("GET", "/v1/acl/token/self", "reading the token").body)
-    except Refused as refused:
-        if refused.code == FORBIDDEN and "not found" in refused.reason:
-            return None
-        raise
-    return token
-
-
-@contextlib.contextmanager
-def token_file_lock(path: Path) -> Generator[None]:
-    """Prevents concurrent changes of a token file. It locks a separate file, because the token file itself is replaced."""
-    try:
-        descriptor = lock_file(path.with_name(f".{path.name}.lock"))
-    except Taken as taken:
-        raise Conflict(f"The token in {path} is being replaced by {taken}: wait until it has finished") from None
-    try:
-        yield
-    finally:
-        os.close(descriptor)
-
-
-class TokenFile:
-    """A shell script that exports the token, such as ``admin.env``. Its other lines are preserved."""
-
-    def __init__(self, path: Path) -> None:
-        self.path = path
-        self._lines = path.read_text("utf-8-sig", errors="surrogateescape").splitlines() if path.exists() else []
-        if any(line.strip() for line in self._lines) and not self.value(TOKEN_LINE_PREFIX):
-            raise BadRequest(f"-file {path}: it has no line {TOKEN_LINE_PREFIX}SECRET", field="file")
-
-    def value(self, prefix: str) -> str:
-        """Returns the secret or ID in the last line that starts with this prefix, or an empty string if there is none."""
-        found = (re.fullmatch(rf"""{re.escape(prefix)}(["']?)([!#-&(-~]+)\1\s*""", line) for line in reversed(self._lines))
-        return next((each[2] for each in found if each), "")
-
-    def write(self, secret: str, comment: str) -> None:
-        """Durably writes the token and an optional comment. The file keeps its owner, which may be the agent's user."""
-        others = [line for line in self._lines if not line.startswith((TOKEN_LINE_PREFIX, TO_CREATE, TO_DELETE))]
-        self._lines = [*others, TOKEN_LINE_PREFIX + shlex.quote(secret), *([comment] if comment else [])]
-        target = self.path.resolve()
-        before = target.stat() if target.exists() else None
-        write_atomically(target, "".join(f"{line}\n" for line in self._lines).encode(errors="surrogateescape"))
-        if before is not None and os.geteuid() == 0:
-            os.chown(target, before.st_uid, before.st_gid)

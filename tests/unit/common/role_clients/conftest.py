@@ -15,6 +15,7 @@ from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.model.catalog import Node
 from rostra.common.model.identity import Identity
 from rostra.common.model.servers import consul_service, tagged_addresses
+from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.agent import AgentClient
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.role_clients.dns import DnsClient
@@ -98,10 +99,11 @@ class World:
             [consul_service(8300)],
             LocalSettings(),
             self.hub,
-            self.hub.writer,
+            self.hub,
             self.control,
             self.gossip,
             MaintenanceClient(channel),
+            AccessClient(channel),
             rng,
         )
         self.dns_role = DnsRole(self.hub, DnsSettings(port=0))
