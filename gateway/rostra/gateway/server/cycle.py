@@ -146,7 +146,9 @@ class RequestCycle(ResponseWriter):
     def _start_without_task(self, route: Route) -> bool:
         """Starts the request as a view read or a small read. Returns False if it needs a task."""
         listener = self.listener
-        if self._start_known_read(route):
+        is_shared = route.read_shared_by is not None
+        known_template = None if is_shared else listener.router.template(self.head)
+        if (known_template or is_shared) and self._start_known_read(known_template):
             return True
         request = listener.guard.admit_now(route, self.head.request(bytes(self._body), self._protocol.peer))
         if request is None:
@@ -166,20 +168,20 @@ class RequestCycle(ResponseWriter):
             self._read_views(read, request.permissions)
         return True
 
-    def _start_known_read(self, route: Route) -> bool:
+    def _start_known_read(self, template: ReadTemplate | None) -> bool:
         """Serves a read with the prepared read or the template of an earlier request, and skips the steps that produced it. Returns False
         if that is not possible. No permission check is needed here: the permissions of these reads only hide records, or are checked by the
-        catalog."""
+        catalog. ``template`` is None for a route with shared reads, which needs one only if views have not served the read."""
         guard, router, head = self.listener.guard, self.listener.router, self.head
         if head.parameters is None:
             return False
         secret = guard.secret_in(head.parameters, head.headers)
         if (permissions := guard.permissions_now(secret)) is None:
             return False
-        if route.read_shared_by is not None and (read := router.known_read(head, permissions)) is not None and read.results.index:
+        if template is None and (read := router.known_read(head, permissions)) is not None and read.results.index:
             self._read_views(read, permissions)
             return True
-        if (template := router.template(head)) is None:
+        if (template := template or router.template(head)) is None:
             return False
         # A key that is read repeatedly is served from a view. The reads of one loop iteration share a barrier.
         is_repeated = (

@@ -45,7 +45,7 @@ class Linked:
         self.views = DatacenterViews(
             "west", CatalogClient(channel), None, lambda name: LinkHub(self.home, upstreams, reader.identity, datacenter=name)
         )
-        self.home.follow_datacenters(self.views.update)
+        self.home.stream.on_datacenters = self.views.update
 
     def new_link(self, link_id):
         session = {"generation": 1, "has_certificate": True, "state": LinkState.UP, "error": "", "report_soon": lambda: None}

@@ -99,7 +99,7 @@ class World:
             [consul_service(8300)],
             LocalSettings(),
             self.hub,
-            self.hub,
+            self.hub.writer,
             self.control,
             self.gossip,
             MaintenanceClient(channel),
