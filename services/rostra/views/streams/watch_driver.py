@@ -266,9 +266,10 @@ class WatchDriver:
         mark = self.read_hint()
         if not (mark and self.is_reporting()):
             return None
-        if mark[1] <= max(self._contact.applied_index, self.applied.index):
+        # Only a barrier can show this. After a restore, the indexes that the server reports may be far above those of consensus.
+        if self._reusable is not None and self._reusable[0] == mark:
             return mark
-        if mark == self._unconfirmed_mark:  # reads are more frequent than commits, so do not wait for the next heartbeat
+        if mark == self._unconfirmed_mark:  # reads are more frequent than commits, so a barrier pays
             self._probe()
         self._unconfirmed_mark = mark
         return None

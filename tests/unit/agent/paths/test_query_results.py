@@ -181,3 +181,13 @@ async def test_a_token_that_is_about_to_expire_gets_no_reusable_result(monkeypat
         assert len(await scene.resolve("q")) == 2
         monkeypatch.setattr(access, "clock_ns", lambda: clock_ns() + 3601 * 10**9)
         assert not await scene.resolve("q")
+
+
+async def test_a_commit_ends_the_version_also_if_a_restore_has_raised_the_indexes(monkeypatch):
+    async with scene_in("separate", monkeypatch) as scene:
+        stream = scene.node.hub.stream
+        await until(stream.current_version)
+        scope, index = stream.read_hint()
+        stream.applied.advance(index + 1_000_000)
+        monkeypatch.setattr(stream, "read_hint", lambda: (scope, index + 1))
+        assert stream.current_version() is None
