@@ -12,24 +12,24 @@ docs/design/gateway.md#read-paths lists all paths.
 """
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable
 from functools import partial
 from typing import Final
 
 from msgspec import field
 from msgspec.structs import replace
 
+from rostra.common.rpc.caller import TOKEN
 from rostra.common.tracing.steps import NO_STEP, SPANS, STEP, Step, is_recording
 from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, STATE_KEY, accept
-from rostra.gateway.api.base.route import Route
+from rostra.gateway.api.base.route import Route, Version
 from rostra.gateway.http.compression import accepts_gzip, compressed
-from rostra.gateway.http.response import KEEP_ALIVE, HttpResponse, StreamedResponse
+from rostra.gateway.http.response import HttpResponse, StreamedResponse
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.templates import KeyReadTemplate, ReadTemplate, template_of
 from rostra.gateway.server.refused_writes import log_refused_write
 from rostra.gateway.server.reply import ClientGone, ResponseWriter
 from rostra.gateway.server.request_log import StartedRequest
-from rostra.gateway.server.router import response_key
 from rostra.gateway.server.view_reads import KeyViewRead, ViewRead
 from rostra.views.access.callers import TokenPermissions
 
@@ -114,30 +114,35 @@ class RequestCycle(ResponseWriter):
             )
             if preset_response is not None:
                 self.send(preset_response)
-            elif route is not None and route.version is not None and (version := route.version()) is not None:
-                self._serve_versioned(route, version)
+            elif route is not None and route.version is not None and self._start_versioned(route, route.version):
+                return
             elif route is None or route.read is None or not self._start_without_task(route):
                 self.serve_in_task()
         except Exception as error:
             self.fail(error)
 
-    def _serve_versioned(self, route: Route, version: object) -> None:
-        """Resends the route's last response if neither its ``version`` nor the token's permissions have changed. Otherwise runs the
-        handler. ``version`` is a value that changes whenever the route's response does."""
+    def _start_versioned(self, route: Route, version_of: Version) -> bool:
+        """Resends the route's last response if neither its version nor the token's permissions have changed. Otherwise runs the handler,
+        and caches its response. Returns False if the response cannot be cached."""
         listener = self.listener
+        if self.trace and is_recording():  # a recorded trace must show the call to the service
+            return False
         request = listener.guard.admit_now(route, self.head.request(b"", self._protocol.peer))
-        # a recorded trace must show the call to the service
-        is_cacheable = self.connection is KEEP_ALIVE and not (self.trace and is_recording())
-        if request is None or not is_cacheable or (key := response_key(self.head, request.secret)) is None:
-            self.serve_in_task()
-        elif response := listener.last_responses.find(key, (version, request.permissions)):
-            listener.defer(partial(self.write, response))
+        key = request and listener.router.response_key(self.head, request.secret)
+        if request is None or key is None or (version := version_of(request)) is None:
+            return False
+        version = version, request.permissions
+        if (response := listener.last_responses.find(key, version)) is not None:
+            listener.defer(partial(self.send, response))
         else:
-            self.send_later(partial(self._serve_and_cache, key, (version, request.permissions)))
+            self.send_later(partial(self._serve_and_cache, route, request.secret, key, version))
+        return True
 
-    async def _serve_and_cache(self, key: object, version: object) -> HttpResponse | StreamedResponse:
+    async def _serve_and_cache(self, route: Route, secret: str, key: object, version: object) -> HttpResponse | StreamedResponse:
         response = await self._serve(may_block=False)
-        if isinstance(response, HttpResponse) and response.status == 200:
+        if TOKEN.get() != secret:  # the agent's default token was replaced before the task started
+            return response
+        if isinstance(response, HttpResponse) and (response.status == 200 or response.status in route.result_statuses):
             if accepts_gzip(self.head.headers.get("accept-encoding", "")):
                 response = await compressed(response)
             self.listener.last_responses.store(key, version, response)
@@ -146,7 +151,9 @@ class RequestCycle(ResponseWriter):
     def _start_without_task(self, route: Route) -> bool:
         """Starts the request as a view read or a small read. Returns False if it needs a task."""
         listener = self.listener
-        if (known_template := listener.router.template(self.head)) is not None and self._read_with_template(known_template):
+        is_shared = route.read_shared_by is not None
+        known_template = None if is_shared else listener.router.template(self.head)
+        if (known_template or is_shared) and self._start_known_read(known_template):
             return True
         request = listener.guard.admit_now(route, self.head.request(bytes(self._body), self._protocol.peer))
         if request is None:
@@ -166,28 +173,28 @@ class RequestCycle(ResponseWriter):
             self._read_views(read, request.permissions)
         return True
 
-    def _read_with_template(self, template: ReadTemplate) -> bool:
-        """Serves a read with the template of an earlier request, and skips the steps that produced it. Returns False if that is not
-        possible. No permission check is needed here: a read's permissions only hide records, or are checked by the catalog."""
-        guard, head = self.listener.guard, self.head
-        assert head.parameters is not None
+    def _start_known_read(self, template: ReadTemplate | None) -> bool:
+        """Serves a read with the prepared read or the template of an earlier request, and skips the steps that produced it. Returns False
+        if that is not possible. No permission check is needed here: the permissions of these reads only hide records, or are checked by the
+        catalog. ``template`` is None for a route with shared reads, which needs one only if views have not served the read."""
+        guard, router, head = self.listener.guard, self.listener.router, self.head
+        if head.parameters is None:
+            return False
         secret = guard.secret_in(head.parameters, head.headers)
         if (permissions := guard.permissions_now(secret)) is None:
             return False
-        if (
-            not isinstance(template, KeyReadTemplate)
-            and (read := self.listener.router.known_read(head, permissions)) is not None
-            and read.results.index
-        ):
+        if template is None and (read := router.known_read(head, permissions)) is not None and read.results.index:
             self._read_views(read, permissions)
             return True
+        if (template := template or router.template(head)) is None:
+            return False
         # A key that is read repeatedly is served from a view. The reads of one loop iteration share a barrier.
         is_repeated = (
             isinstance(template, KeyReadTemplate)
             and self.listener.small_reads.is_repeated(head, template)
             and not (self.trace and is_recording())
         )
-        if is_repeated and (read := self.listener.router.key_read(head, secret, permissions)) is not None:
+        if is_repeated and (read := router.key_read(head, secret, permissions)) is not None:
             self.read_path = "view"
             fallback = partial(self._read_key_from_catalog, template, secret, permissions)
             self.listener.batches[template.consistency].join(KeyViewRead(self, read, permissions, fallback, _may_block=False))
@@ -202,8 +209,27 @@ class RequestCycle(ResponseWriter):
 
     def _read_views(self, read: Read, permissions: TokenPermissions) -> None:
         self.read_path = "view"
-        self._view_read = ViewRead(self, read, permissions, self.serve_in_task, _may_block=read.options.index > 0)
+        self._view_read = ViewRead(self, read, permissions, self._continue_in_task, _may_block=read.options.index > 0)
         self._view_read.start()
+
+    def _continue_in_task(self, *, may_block: bool) -> None:
+        """Continues a view read that must wait, or is slow to render."""
+        if self._view_read is not None:
+            self.send_later(partial(self._serve_prepared, *self._view_read.prepared, may_block=may_block))
+
+    async def _serve_prepared(self, read: Read, admitted: TokenPermissions, *, may_block: bool) -> HttpResponse | StreamedResponse:
+        """Serves a read without repeating the steps that prepared it, unless the token's permissions have changed since."""
+        listener, head = self.listener, self.head
+        assert head.parameters is not None
+        secret = listener.guard.secret_in(head.parameters, head.headers)
+
+        def serve(permissions: TokenPermissions | None) -> Awaitable[HttpResponse | StreamedResponse]:
+            return listener.reads.serve(read, may_block=may_block) if permissions is admitted else self._serve(may_block=may_block)
+
+        if (permissions := listener.guard.permissions_now(secret)) is not admitted:
+            return await serve(permissions)
+        STEP.set(self._own_step() if self.trace else NO_STEP)
+        return await listener.guard.continue_read(secret, serve)
 
     def _start_small_read(self, template: ReadTemplate, secret: str, permissions: TokenPermissions) -> bool:
         self.read_path = "catalog"

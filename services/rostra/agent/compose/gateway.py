@@ -8,8 +8,9 @@ Ports:  ``ports.http`` (8500), ``ports.https`` and ``ports.grpc`` (8502).
 Offers: NodeService and AggregatedDiscoveryService. Its gRPC port also has the public methods of all other services.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
+from typing import Any
 
 from grpc import aio
 
@@ -47,7 +48,6 @@ from rostra.gateway.api.base.upstreams import Backends
 from rostra.gateway.role import GatewayRole
 from rostra.v1 import agent_pb2, agent_pb2_grpc, processes_pb2_grpc
 from rostra.views.access.callers import current_caller
-lazy from rostra.agent.compose.consensus import Consensus
 lazy from rostra.agent.layout.without_local import build_stand_in
 lazy from rostra.common.role_clients.consensus import ConsensusClient
 lazy from rostra.common.role_clients.console import ConsoleClient
@@ -85,7 +85,7 @@ def build(process: ProcessContext, colocated: Colocated) -> Gateway:
         servers=views.servers,
         datacenters=None if settings.addresses.translate_wan else views.datacenters,  # gRPC does not translate addresses
         elections=elections,
-        raft=_raft_source(process, views, colocated.consensus),
+        raft=_raft_source(process, colocated),
         rates=process.rates,
         tokens=process.tokens,
         replica=agent,
@@ -112,13 +112,12 @@ def build_http(
     views, control, catalog = colocated.views, colocated.control, colocated.catalog
     settings, identity, wiring, hub, servers = process.reloader.loaded.settings, process.identity, process.wiring, views.hub, views.servers
     in_process_reads, in_process_lists = (catalog.role.small_reads, catalog.role.in_process_lists) if catalog else (None, None)
-    raft = _raft_source(process, views, colocated.consensus)
+    raft = _raft_source(process, colocated)
     local = local or wiring.in_process
-    gossip_hint = colocated.gossip.hint if colocated.gossip else process.hint_of("gossip")
-    local_hint = colocated.local.hint if colocated.local else process.hint_of("local")
+    members_version = _changes_of(process, "gossip", colocated.gossip)
     backends = Backends(
         reader=hub,
-        writer=hub,
+        writer=hub.writer,
         datacenters=views.datacenters,
         agent=AgentClient(
             local, HOLD_S if replica is None else call_limit_s(settings.server.rpc_hold_timeout_s), is_replica=replica is not None
@@ -128,8 +127,7 @@ def build_http(
         dns=DnsClient(wiring.in_process),
         dns_lookups=NodeLookups(control.node, colocated.dns) if colocated.dns else None,
         raft=raft,
-        leader_version=lambda: raft.known_leader() or hub.read_hint(),
-        read_hint=hub.read_hint,
+        read_hint=hub.stream.read_hint,
         catalog=CatalogClient(servers),
         keys=KeyValueClient(servers, in_process=in_process_reads, in_process_lists=in_process_lists),
         lists=TopicListClient(servers, translates_wan=settings.addresses.translate_wan, in_process=in_process_lists),
@@ -147,12 +145,17 @@ def build_http(
         processes=control.node.processes,
         other_metrics=control.node.metrics,
         authorities=AuthorityFiles(AdmissionDirectory(settings.server.data_dir)).read if settings.keeps_certificates else None,
-        members_version=lambda: gossip_hint and gossip_hint.mark(identity.id),
-        services_version=lambda: local_hint and local_hint.mark(identity.id),
+        members_version=members_version,
+        local_version=_changes_of(process, "local", colocated.local),
+        leader_version=lambda: raft.known_leader() or raft.version(),
+        peers_version=raft.version,
+        raft_version=raft.version if colocated.consensus else _changes_of(process, "consensus", None),
+        catalog_version=views.catalog_version,
+        datacenters_version=partial(_datacenters_version, views, members_version),
         callers=hub.callers,
         tokens=process.tokens,
         replica=replica,
-        unreachable_reason=lambda: "" if hub.upstream else str(hub.no_leader_error()),
+        unreachable_reason=lambda: "" if hub.stream.upstream else str(hub.stream.no_leader_error()),
         authorize=views.authorizer.authorize,
         default_token=lambda: process.tokens.for_requests if process.tokens is not None else "",
     )
@@ -165,6 +168,18 @@ def build_http(
         apply=lambda new: role.reload(*new[:2], read_only=new[2]),
     )
     return role
+
+
+def _changes_of(process: ProcessContext, role: str, service: Service[Any] | None) -> Callable[..., object]:
+    """Returns the function that reads a role's count of changes. ``service`` is the role, if it runs in this process."""
+    count = service.hint if service else process.count_of(role)
+    return count.mark if count else lambda *subjects: None
+
+
+def _datacenters_version(views: Views, members_version: Callable[[], object]) -> object:
+    """Includes the members, because this server's gossip knows of a join before the stream reports it."""
+    version = views.datacenters.version() if views.hub.stream.is_reporting() else None
+    return version and (version, members_version())
 
 
 def _reach_local(process: ProcessContext, colocated: Colocated, handlers: Handlers) -> tuple[aio.Channel, ReplicaAgent | None]:
@@ -197,13 +212,14 @@ def _build_xds(process: ProcessContext, views: Views, handlers: Handlers) -> Ass
     return assignments
 
 
-def _raft_source(process: ProcessContext, views: Views, consensus: Consensus | None) -> RaftSource:
+def _raft_source(process: ProcessContext, colocated: Colocated) -> RaftSource:
     """Returns the most direct source for the Raft leader and peers: consensus in this process, consensus over gRPC, or gossip."""
-    wiring = process.wiring
-    if consensus is not None:
-        return RaftInProcess(consensus.role.consensus)
-    by_gossip = RaftByGossip(GossipClient(wiring.held("gossip")), process.identity.datacenter, views.hub, views.discovered)
+    wiring, views = process.wiring, colocated.views
+    if colocated.consensus is not None:
+        return RaftInProcess(colocated.consensus.role.consensus)
+    members_version = _changes_of(process, "gossip", colocated.gossip)
+    by_gossip = RaftByGossip(GossipClient(wiring.held("gossip")), process.identity.datacenter, views.hub, views.discovered, members_version)
     if process.identity.server and wiring.reaches("consensus"):
         direct, held = ConsensusClient(wiring.channel("consensus")), ConsensusClient(wiring.held("consensus"))
-        return RaftByConsensus(direct, views.hub, held, by_gossip)
+        return RaftByConsensus(direct, views.hub, held, by_gossip, _changes_of(process, "consensus", None))
     return by_gossip

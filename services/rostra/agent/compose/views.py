@@ -16,6 +16,7 @@ from rostra.agent.upstream.members import ServersByGossip
 from rostra.agent.upstream.own_catalog import OwnCatalogFirst
 from rostra.agent.upstream.wan_addresses import translating_queries
 from rostra.agent.vitals import lag_of_datacenters
+from rostra.common.model.consistency import Consistency
 from rostra.common.model.wan_addresses import with_wan_addresses
 from rostra.common.part import Part
 from rostra.common.role_clients.catalog import CatalogClient
@@ -43,7 +44,7 @@ def build(process: ProcessContext, members: GossipClient, catalog: Service[Catal
     settings, identity, hold_s = process.settings, process.identity, process.settings.server.rpc_hold_timeout_s
     discovered: ServersByGossip | None = None
     if settings.roles.catalog_by_gossip and catalog is None:
-        discovered = _discover_servers(process, members, lambda: hub.connection is not None and hub.contact.known_leader)
+        discovered = _discover_servers(process, members, lambda: hub.failover.connection is not None and hub.contact.known_leader)
     own_first = _with_fallbacks(process, members)
     upstreams: Upstreams = discovered or own_first or process.wiring.catalogs()
     label = "gateway" if process.wiring.is_here("gateway") else "dns" if process.wiring.is_here("dns") else "local"
@@ -68,15 +69,16 @@ def build(process: ProcessContext, members: GossipClient, catalog: Service[Catal
         lambda name: make_hub(datacenter=name, translate=translate, expects_tokens=hub.callers.is_on),
         lambda name: LinkHub(hub, upstreams, identity, datacenter=name, translate=translate, **shared),
     )
-    hub.follow_datacenters(datacenters.update)
+    hub.stream.on_datacenters = datacenters.update
     if (tokens := process.tokens) is not None:
         hub.callers.set_recovery(tokens.recovery, identity.name)
         tokens.listen(lambda: hub.callers.set_recovery(tokens.recovery, identity.name))
     return Views(
         # A process with only the local role needs other datacenters only for watches, which start that part on demand.
         parts=tuple(filter(None, (discovered, own_first, _HubRunner(hub), datacenters if label != "local" else None))),
-        measures={"stale_views": hub.lag, "stale_remote_views": lambda: lag_of_datacenters(datacenters.in_use())},
+        measures={"stale_views": hub.health.lag, "stale_remote_views": lambda: lag_of_datacenters(datacenters.in_use())},
         hub=hub,
+        catalog_version=partial(_in_process_version, catalog.role) if catalog else hub.stream.current_version,
         datacenters=datacenters,
         upstreams=upstreams,
         own_first=own_first,
@@ -89,6 +91,8 @@ def build(process: ProcessContext, members: GossipClient, catalog: Service[Catal
 class Views(Component, frozen=True, kw_only=True):
     hub: Hub
     """Serves reads and writes for this datacenter."""
+    catalog_version: Callable[[], object]
+    """Returns a value that changes with each commit, or None unless the catalog is on this host and has every acknowledged write."""
     datacenters: DatacenterViews
     upstreams: Upstreams
     """The catalogs that the hub can use."""
@@ -103,6 +107,11 @@ class Views(Component, frozen=True, kw_only=True):
     def discovered(self) -> ServersByGossip | None:
         """The servers in the member list, or None if the catalogs are configured."""
         return self.upstreams if isinstance(self.upstreams, ServersByGossip) else None
+
+
+def _in_process_version(catalog: CatalogRole) -> int | None:
+    """Returns the index that the catalog has applied, if a default read would not have to wait for a later one."""
+    return catalog.driver.applied.index if catalog.small_reads.fresh_now(Consistency.DEFAULT) else None
 
 
 def _discover_servers(process: ProcessContext, members: GossipClient, is_served: Callable[[], bool]) -> ServersByGossip:
@@ -132,11 +141,11 @@ class _HubRunner(Part):
 
     @property
     def ready(self) -> bool:
-        return self._hub.ready
+        return self._hub.stream.ready
 
     async def run(self) -> None:
         await self._hub.run()
         raise RostraError("the catalog cache stopped unexpectedly")
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
-        return self._hub.stats()
+        return self._hub.health.stats()

@@ -7,7 +7,7 @@ message of a stream to a catalog, and names the server's cluster. An *upstream* 
 
 import asyncio
 import random
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Final
@@ -174,10 +174,19 @@ class ServersByGossip(Part):
 class RaftByGossip(RaftSource):
     """The leader and the peers for a gateway that cannot reach consensus. The peers are the servers in the gossip member list.
 
-    ``followed``, if given, already tracks these servers, so that a request need not scan all members.
+    ``followed``, if given, already tracks these servers, so that a request need not scan all members. ``changes`` returns gossip's count of
+    member changes, or None if it is unknown.
     """
 
-    def __init__(self, gossip: GossipClient, datacenter: str, views: Hub, followed: ServersByGossip | None = None) -> None:
+    def __init__(
+        self,
+        gossip: GossipClient,
+        datacenter: str,
+        views: Hub,
+        followed: ServersByGossip | None = None,
+        changes: Callable[[], object] = lambda: None,
+    ) -> None:
+        self._changes = changes
         self._followed = followed
         self._gossip = gossip
         self._own = datacenter
@@ -188,6 +197,10 @@ class RaftByGossip(RaftSource):
 
     def known_leader(self) -> Leader:
         return _reported_leader(self._views)
+
+    def version(self) -> object:
+        peers = (self._followed and self._followed.known()) or self._changes()
+        return peers and (self.known_leader(), peers)
 
     async def peers(self) -> Sequence[str]:
         if self._followed is not None and (known := self._followed.known()):
@@ -200,17 +213,31 @@ class RaftByConsensus(RaftSource):
     """The leader and the peers for a gateway whose consensus runs in another process. Consensus learns of a new leader before the views.
 
     Calls on ``held`` wait while the consensus process is being replaced. ``fallback`` is used while the views have failed over from this
-    server's catalog to another server (``is_on_fallback``).
+    server's catalog to another server (``is_on_fallback``). ``changes`` returns consensus's count of changes, or None if it is unknown.
     """
 
-    def __init__(self, consensus: ConsensusClient, views: Hub, held: ConsensusClient, fallback: RaftByGossip) -> None:
+    def __init__(
+        self,
+        consensus: ConsensusClient,
+        views: Hub,
+        held: ConsensusClient,
+        fallback: RaftByGossip,
+        changes: Callable[[], object] = lambda: None,
+    ) -> None:
+        self._changes = changes
         self._held = held
         self._consensus = consensus
         self._views = views
         self._fallback = fallback
 
+    def version(self) -> object:
+        """Includes what the fallback depends on, because it also responds if a call fails."""
+        if self._views.health.is_on_fallback or (count := self._changes()) is None:
+            return None
+        return count, self._views.failover.connection, self._fallback.known_leader()
+
     async def leader(self) -> Leader:
-        if not self._views.is_on_fallback:
+        if not self._views.health.is_on_fallback:
             with suppress(RostraError):
                 leadership = (await self._consensus.get_status(QUICK_TIMEOUT_S)).leadership
                 return Leader(leadership.leader, leadership.leader_address)
@@ -219,12 +246,12 @@ class RaftByConsensus(RaftSource):
     async def peers(self) -> Sequence[str]:
         try:
             configuration = await (
-                self._consensus.get_configuration(QUICK_TIMEOUT_S) if self._views.is_on_fallback else self._held.get_configuration()
+                self._consensus.get_configuration(QUICK_TIMEOUT_S) if self._views.health.is_on_fallback else self._held.get_configuration()
             )
-            if configuration.members or not self._views.is_on_fallback:
+            if configuration.members or not self._views.health.is_on_fallback:
                 return sorted(member.address for member in configuration.members)
         except RostraError:
-            if not self._views.is_on_fallback:
+            if not self._views.health.is_on_fallback:
                 raise
         return await self._fallback.peers()
 
@@ -242,6 +269,11 @@ class RaftInProcess(RaftSource):
         leadership = self._engine.leadership
         return Leader(leadership.leader_name, leadership.leader_address)
 
+    def version(self) -> object:
+        """Includes the configuration's identity, because an equal one may be from a later log entry."""
+        configuration = self._engine.view.configuration
+        return self._engine.leadership, configuration, id(configuration)
+
     async def peers(self) -> Sequence[str]:
         return sorted(member.address for member in self._engine.view.configuration.members)
 
@@ -249,4 +281,4 @@ class RaftInProcess(RaftSource):
 def _reported_leader(views: Hub) -> Leader:
     """Returns the leader from the last heartbeat of a server, unless that heartbeat is outdated."""
     contact = views.contact
-    return Leader(contact.leader, contact.leader_address) if contact.known_leader or views.is_connected else Leader()
+    return Leader(contact.leader, contact.leader_address) if contact.known_leader or views.health.is_connected else Leader()

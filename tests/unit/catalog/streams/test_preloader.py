@@ -7,18 +7,21 @@ from functools import partial
 import pytest
 
 from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node, Registration, Service
-from rostra.dns.first_lookups import FRESH_LOOKUPS, FirstLookups
+from rostra.dns.first_lookups import FirstLookups
 from rostra.dns.responder import MAX_ROUNDS
 from rostra.views import preloader
 from rostra.views.access.callers import DownPolicy
 from rostra.views.hub import Hub
 from rostra.views.limits import HubLimits
 from rostra.views.preloader import BATCH_SIZE, INTERVAL_S, RETRY_S, Preloader
+from rostra.views.read_rules import CATALOG_READS
 from tests.support.virtual_time import in_virtual_time
 
 from . import dns_agent
 from .dns_agent import SECRET, hide
 from .dns_client import dns_client
+
+FRESH_LOOKUPS = CATALOG_READS + 1
 
 ci = pytest.mark.ci
 
@@ -72,7 +75,7 @@ async def test_only_unknown_names_go_to_the_catalog():
 @contextmanager
 def late_deltas(client, delay_s):
     """Delays each message of the catalog."""
-    stream = client.hub._watch_driver._stream
+    stream = client.hub.stream._stream
     receive = stream.receive
 
     async def receive_late():
@@ -180,7 +183,7 @@ async def test_a_burst_of_registrations_costs_few_passes_and_rest_none(monkeypat
         monkeypatch.setattr(client.preloader, "_choose", lambda view: passes.append(len(view)) or choose(view))
         for number in range(15):
             await client.write(instance(f"s{number}"))
-        assert client.hub._activity.is_idle, "preloading is no request"
+        assert client.hub.stream.activity.is_idle, "preloading is no request"
         await asyncio.sleep(10)
         assert (len(passes) <= 3, passes[-1]) == (True, 17)
 
