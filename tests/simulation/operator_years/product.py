@@ -53,7 +53,7 @@ def install(patch, site):
     patch.setattr(os, "fsync", lambda descriptor: None)
     patch.setattr(asyncio, "open_connection", site.open_connection)
     patch.setattr(asyncio, "run", site.run_for_command)
-    patch.setattr(Api, "_connect", lambda api, timeout_s: Connection(site.socket_to_gateway()))
+    patch.setattr(Api, "_connect", lambda api, method, path, timeout_s: Connection(site.socket_to_gateway()))
     patch.setattr("rostra.agent.tls.material.datetime", VirtualDatetime)
     patch.setattr("rostra.common.loop.time_slices.perf_counter", lambda: 0.0)
     patch.setattr("rostra.common.loop.time_slices.thread_time", lambda: 0.0)
