@@ -6,6 +6,8 @@
 from collections.abc import Mapping
 
 ADDRESSES = "CONSUL_HTTP_ADDRS"
+CA_FILE = "CONSUL_HTTP_ADDRS_CACERT"
+"""The CA certificates for the other addresses, if the first one has no TLS."""
 CONNECT_TIMEOUT_S = 3.0
 """How long the connection and the TLS handshake may each take if there is another address to try."""
 _ABOUT_THE_CLUSTER = ("/v1/agent/members", "/v1/agent/force-leave/")

@@ -144,7 +144,8 @@ class Api:
         self._agents = [_Agent(address, "-http-addr", environ, flags)]
         _ = self._agents[0].tls  # reports invalid TLS files before the command does anything
         if not given.get("http_addr"):
-            self._agents += [_Agent(each, f"{failover.ADDRESSES}: address", environ, flags) for each in failover.other_addresses(environ)]
+            with_ca = {"CONSUL_CACERT": environ.get(failover.CA_FILE, ""), **environ}
+            self._agents += [_Agent(each, f"{failover.ADDRESSES}: address", with_ca, flags) for each in failover.other_addresses(environ)]
         self._agent = self._agents[0]
         """The agent of the latest connection."""
         self._has_connected = False

@@ -4,7 +4,7 @@ import hashlib
 import shlex
 from typing import Final, NamedTuple
 
-from rostra.cli.failover import ADDRESSES
+from rostra.cli.failover import ADDRESSES, CA_FILE
 
 CA_DIRECTORY: Final = ".config/rostra"
 """Where the generated script stores the CA certificate, relative to the user's home directory."""
@@ -35,7 +35,7 @@ def script(name: str, endpoint: Endpoint, secret: str, undo: str) -> str:
         f"# Console: {endpoint.console}",
         f"# To undo: {undo}",
         "unset CONSUL_HTTP_TOKEN_FILE CONSUL_HTTP_SSL CONSUL_HTTP_SSL_VERIFY CONSUL_CACERT CONSUL_CAPATH CONSUL_TLS_SERVER_NAME",
-        f"unset {ADDRESSES}",
+        f"unset {ADDRESSES} {CA_FILE}",
         *(_ca_lines(endpoint) if endpoint.ca_certificates else ()),
         f"export CONSUL_HTTP_ADDR={shlex.quote(endpoint.url)}",
         f"export CONSUL_HTTP_TOKEN={shlex.quote(secret)}",
@@ -51,13 +51,14 @@ def _ca_lines(endpoint: Endpoint) -> list[str]:
     """Returns the lines that write the CA certificates to a file, because clients read them only from one.
 
     A child shell writes it, because concurrent subshells share their ``$$``. An application that calls its local agent needs no CA, and
-    may have no writable home directory. Go's client would fail on a missing file, so the variable is then unset.
+    may run as another user or have no writable home directory. It gets no ``CONSUL_CACERT``, because Go's client fails if it cannot read
+    that file, even without TLS.
     """
     digest = hashlib.sha256(endpoint.ca_certificates.encode()).hexdigest()[:16]
     write = 'mkdir -p "${1%/*}" && cat > "$1.$$" && mv -f "$1.$$" "$1"'
-    quietly = "" if endpoint.url.startswith("https:") else " 2>/dev/null"
+    variable, quietly = ("CONSUL_CACERT", "") if endpoint.url.startswith("https:") else (CA_FILE, " 2>/dev/null")
     return [
-        f'export CONSUL_CACERT="${{HOME-}}/{CA_DIRECTORY}/authority-{digest}.pem"',
-        f"/bin/sh -c '{write}' sh \"$CONSUL_CACERT\"{quietly} <<'END' || [ -r \"$CONSUL_CACERT\" ] || unset CONSUL_CACERT",
+        f'export {variable}="${{HOME-}}/{CA_DIRECTORY}/authority-{digest}.pem"',
+        f"/bin/sh -c '{write}' sh \"${variable}\"{quietly} <<'END' || [ -r \"${variable}\" ] || unset {variable}",
         f"{endpoint.ca_certificates}END",
     ]

@@ -134,5 +134,13 @@ def test_the_file_works_in_concurrent_subshells(shell: str, tmp_path: Path) -> N
 
 def test_an_application_without_a_writable_home_gets_no_missing_ca_file(tmp_path: Path) -> None:
     endpoint = Endpoint("http://127.0.0.1:8500", "CA\n", servers=("https://a:1", "https://[::2]:1"))
-    printed = in_shell("sh", '. ./a.env; echo "${CONSUL_CACERT-none} $CONSUL_HTTP_ADDRS"', tmp_path / "a.env", endpoint)
+    printed = in_shell(
+        "sh", '. ./a.env; echo "${CONSUL_CACERT-${CONSUL_HTTP_ADDRS_CACERT-none}} $CONSUL_HTTP_ADDRS"', tmp_path / "a.env", endpoint
+    )
     assert printed == ("none http://127.0.0.1:8500,https://a:1,https://[::2]:1\n", "")
+
+
+def test_an_application_with_a_local_agent_need_not_read_the_ca_file(tmp_path: Path) -> None:
+    endpoint = Endpoint("http://127.0.0.1:8500", "CA\n", servers=("https://a:1",))
+    printed = in_shell("sh", '. ./a.env; echo "${CONSUL_CACERT-none}"; cat "$CONSUL_HTTP_ADDRS_CACERT"', tmp_path, endpoint)
+    assert printed == ("none\nCA\n", "")
