@@ -10,6 +10,7 @@ CA_FILE = "CONSUL_HTTP_ADDRS_CACERT"
 """The CA certificates for the other addresses, if the first one has no TLS."""
 CONNECT_TIMEOUT_S = 3.0
 """How long the connection and the TLS handshake may each take if there is another address to try."""
+THIS_HOST = ("127.0.0.1", "::1", "localhost")
 _ABOUT_THE_CLUSTER = ("/v1/agent/members", "/v1/agent/force-leave/")
 _ABOUT_THE_NODE = ("/v1/agent/", "/v1/console/status", "/v1/session/create")
 
@@ -24,9 +25,12 @@ def other_addresses(environ: Mapping[str, str]) -> list[str]:
 def needs_first_address(method: str, path: str, *, is_local_agent: bool) -> bool:
     """Whether no other agent may serve a request.
 
-    A write that changes the agent itself, such as ``leave``, never goes to another one. If the first address is this machine's own agent,
-    the user also means this node when reading its state or creating a session.
+    A write that changes the agent itself, such as ``leave``, never goes to another one. Nor does the read of its checks, with which
+    ``maint`` shows such a change. If the first address is this machine's own agent, the user also means this node when reading its other
+    state or creating a session.
     """
     if path.startswith(_ABOUT_THE_CLUSTER):
         return False
-    return path.startswith(_ABOUT_THE_NODE) if is_local_agent else method != "GET" and path.startswith("/v1/agent/")
+    if is_local_agent:
+        return path.startswith(_ABOUT_THE_NODE)
+    return path == "/v1/agent/checks" or (method != "GET" and path.startswith("/v1/agent/"))

@@ -278,7 +278,8 @@ class Api:
 
     def _connect(self, method: str, path: str, timeout_s: float | None) -> http_wire.Connection:
         """Connects to the first agent that may serve the request and is up. Raises the ``OSError`` of the first one if none is."""
-        if failover.needs_first_address(method, path, is_local_agent=not self._agents[0].address.is_tls):
+        first = self._agents[0].address
+        if failover.needs_first_address(method, path, is_local_agent=not first.is_tls or first.host in failover.THIS_HOST):
             self._agent, others = self._agents[0], []
             remark = f"This command is about that node, so no other address of {failover.ADDRESSES} was tried"
         else:

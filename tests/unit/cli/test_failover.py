@@ -59,13 +59,23 @@ def test_a_write_that_may_have_arrived_is_not_repeated(rostra, agent, first, mon
 @pytest.mark.parametrize(
     ("scheme", "line"),
     [*(("https", line) for line in ("leave", "reload", "maint -enable", "services register -name=a", "services deregister -id=a")),
-     *(("http", line) for line in ("leave", "status", "info", "monitor", "lock a true"))],
+     *((scheme, line) for scheme in ("http", "https") for line in ("status", "info", "monitor", "lock a true")), ("http", "leave")],
 )  # fmt: skip
 def test_a_command_about_one_node_goes_to_no_other(rostra, agent, first, monkeypatch, scheme, line) -> None:
     use(monkeypatch, scheme, first, agent.address)
     done = rostra(*line.split())
     assert (done.code != 0, agent.requests) == (True, [])
     assert "no other address" in " ".join((done.out + done.err).split())
+
+
+@pytest.mark.parametrize(
+    "line", ["maint", "leave", "reload", "maint -enable", "services register -name=a", "services deregister -id=a"]
+)  # fmt: skip
+def test_a_remote_agent_is_the_only_one_for_its_changes_and_its_maintenance(rostra, agent, first, monkeypatch, line) -> None:
+    use(monkeypatch, "https", first, agent.address)
+    monkeypatch.setattr(failover, "THIS_HOST", ())
+    done = rostra(*line.split())
+    assert (done.code, agent.requests, "no other address" in done.err) == (1, [], True)
 
 
 def test_the_rotation_after_a_compromise_goes_to_no_other_server(rostra, agent, first, monkeypatch, tmp_path) -> None:
