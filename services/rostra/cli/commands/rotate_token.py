@@ -30,7 +30,7 @@ from rostra.cli.commands import rotate_grant
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import print_line
-from rostra.errors import BadRequest
+from rostra.errors import BadRequest, Conflict
 
 MANAGEMENT_POLICY: Final = "00000000-0000-0000-0000-000000000001"
 CONFIGURED_DESCRIPTION: Final = "Master Token"
@@ -113,6 +113,10 @@ def _current_token(options: Namespace, file: TokenFile) -> Object:
         raise BadRequest("A valid management token for this cluster is required: use -token or CONSUL_HTTP_TOKEN", field="token")
     if all(link["ID"] != MANAGEMENT_POLICY for link in token.get("Policies") or ()):
         raise BadRequest(f"The token {token['AccessorID']} is no management token: it lacks the policy global-management")
+    if replaced := token.get("Replaces"):  # the new token would lack this link, so -finish could no longer end the replaced one
+        valid = AccessObjects(with_token(options, token["SecretID"]), TOKENS).all()
+        if any(each["AccessorID"] == replaced for each in valid):
+            raise Conflict(f"This token replaces one that is still valid. First end that: rostra acl token delete -id {replaced}")
     return token
 
 

@@ -96,3 +96,12 @@ def test_only_a_management_token_is_replaced_and_by_one_command_at_a_time(cluste
     held = lock_file(cluster.file.with_name(".admin.env.lock"))
     assert "is being replaced" in rostra("rotate", "token").err
     os.close(held)
+
+
+def test_an_unfinished_replacement_is_not_forgotten(rostra: Rostra, cluster: Cluster) -> None:
+    cluster.tokens["old"]["Replaces"] = "a-first"
+    cluster.tokens["first"] = {"AccessorID": "a-first"}
+    done = rostra("rotate", "token")
+    assert (done.code, "delete -id a-first" in done.err, set(cluster.tokens), cluster.in_file) == (1, True, {"first", "old"}, "old")
+    del cluster.tokens["first"]
+    assert (rostra("rotate", "token").code, set(cluster.tokens)) == (0, {cluster.in_file})
