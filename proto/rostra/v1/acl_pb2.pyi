@@ -2189,6 +2189,7 @@ class ListTokenUsesResponse(_message.Message):
     USES_FIELD_NUMBER: _builtins.int
     OMITTED_FIELD_NUMBER: _builtins.int
     IS_REPLACED_FIELD_NUMBER: _builtins.int
+    RELATED_TOKENS_FIELD_NUMBER: _builtins.int
     omitted: _builtins.int
     """The number of further uses."""
     is_replaced: _builtins.bool
@@ -2197,16 +2198,21 @@ class ListTokenUsesResponse(_message.Message):
     def uses(self) -> _containers.RepeatedCompositeFieldContainer[Global___TokenUse]:
         """At most 1,000 uses: first the renewals, then the unknown ones, then the registrations."""
 
+    @_builtins.property
+    def related_tokens(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Accessor IDs of the token that this one replaces, and of its newest successor, as far as they are valid."""
+
     def __init__(
         self,
         *,
         uses: _abc.Iterable[Global___TokenUse] | None = ...,
         omitted: _builtins.int = ...,
         is_replaced: _builtins.bool = ...,
+        related_tokens: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_replaced", b"is_replaced", "omitted", b"omitted", "uses", b"uses"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_replaced", b"is_replaced", "omitted", b"omitted", "related_tokens", b"related_tokens", "uses", b"uses"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

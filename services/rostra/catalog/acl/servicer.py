@@ -197,7 +197,9 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         async def find() -> acl_pb2.ListTokenUsesResponse:
             found = await self._token_uses.find(request.accessor_id)
             uses = [acl_pb2.TokenUse(**asdict(use)) for use in found.uses]
-            return acl_pb2.ListTokenUsesResponse(uses=uses, omitted=found.omitted, is_replaced=found.is_replaced)
+            return acl_pb2.ListTokenUsesResponse(
+                uses=uses, omitted=found.omitted, is_replaced=found.is_replaced, related_tokens=found.related_tokens
+            )
 
         async def call_leader(channel: aio.Channel) -> Any:
             return await response_of(acl_pb2_grpc.AclServiceStub(channel).ListTokenUses(request, timeout=HOLD_S + USES_WAIT_S))

@@ -86,9 +86,9 @@ class TokenUseFinder:
         uses += self._renewed_sessions(token)
         listed = [use for kind in UseKind for use in sorted((each for each in uses if each.kind is kind), key=_order)][:MAX_LISTED]
         successor = self._store.access.tokens.successor(digest(token.secret_id))
-        return TokenUses(
-            tuple(listed), len(uses) - len(listed), successor is not None and not self._access.has_ended(successor.accessor_id)
-        )
+        successor_id = "" if successor is None else successor.accessor_id
+        related = tuple(each for each in (token.replaces, successor_id) if each and not self._access.has_ended(each))
+        return TokenUses(tuple(listed), len(uses) - len(listed), successor_id in related, related)
 
     def report(self, node: str, instances: Sequence[InstanceTokens]) -> None:
         """Passes an agent's report to all pending queries."""

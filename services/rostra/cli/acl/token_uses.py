@@ -25,15 +25,17 @@ class Dependents(NamedTuple):
     """Lines about what is lost without the token, or may be."""
     kept: list[str]
     """Lines about the instances that their agents keep, because the token has a successor."""
+    related_tokens: set[str]
+    """The accessor IDs of its valid predecessor and successor."""
 
 
 def dependents_of(api: Api, accessor_id: str, *, is_local: bool = False) -> Dependents:
     """Queries each datacenter in which the token is valid. A failed query counts as a risk."""
-    found = Dependents([], [])
+    found = Dependents([], [], set())
     try:
         datacenters = [""] if is_local else _datacenters(api)
     except RostraError as error:
-        return Dependents([f"  unknown: {error}"], [])
+        return Dependents([f"  unknown: {error}"], [], set())
     without_token = 0
     for datacenter in datacenters:
         where = f" in {datacenter}" if len(datacenters) > 1 else ""
@@ -46,6 +48,7 @@ def dependents_of(api: Api, accessor_id: str, *, is_local: bool = False) -> Depe
             else:
                 found.at_risk.append(f"  unknown: {error}")
             continue
+        found.related_tokens.update(response["RelatedTokens"])
         kept = [use for use in response["Uses"] if response["Replaced"] and use["Kind"] == "registration"]
         at_risk = response["Uses"][: len(response["Uses"]) - len(kept)]
         found.at_risk.extend(_lines(at_risk, where, 0 if kept else response["Omitted"], with_effect=True))

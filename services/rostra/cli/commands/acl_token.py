@@ -99,7 +99,12 @@ def run_delete(arguments: Sequence[str]) -> int:
     key = key_of(options, client, TOKENS, must_be_single=True)
     client.delete(key)
     print_line(f'Token "{visible(key)}" deleted successfully')
-    if at_risk := dependents_of(api, key).at_risk:
+    at_risk, _, related_tokens = dependents_of(api, key)
+    for other in sorted(related_tokens):
+        print_error(
+            f"Another token of the same grant is still valid. To revoke all its access, also run: rostra acl token delete -id {other}"
+        )
+    if at_risk:
         print_error("\n".join(["Warning: the token was in use, or may have been. Give these applications another one:", *at_risk]))
     return exits.OK
 

@@ -101,7 +101,7 @@ def _finish(api: Api, name: str, named: NamedToken, path: Path, in_file: str) ->
         return
     if in_file == old.get("SecretID"):
         raise Conflict(f"Nothing was changed: {path} still has the old token. To write the new one, run this command without -finish")
-    at_risk, kept = dependents_of(api, old["AccessorID"], is_local=old["Local"])
+    at_risk, kept, _ = dependents_of(api, old["AccessorID"], is_local=old["Local"])
     if at_risk:
         advice = (
             f"Deploy the new token, and run this command again. To end the old one anyway: rostra acl token delete -id {old['AccessorID']}"

@@ -41,11 +41,13 @@ class TokenUse(Struct, frozen=True):
 
 
 class TokenUses(Struct, frozen=True):
-    """What depends on a token. ``omitted`` counts the uses that are not listed. ``is_replaced`` says that the token has a successor."""
+    """What depends on a token. ``omitted`` counts the uses that are not listed. ``is_replaced`` says that the token has a successor.
+    ``related_tokens`` are the accessor IDs of its predecessor and its successor, as far as they are valid."""
 
     uses: tuple[TokenUse, ...]
     omitted: int
     is_replaced: bool
+    related_tokens: tuple[str, ...]
 
 
 class InstanceTokens(Struct, frozen=True):

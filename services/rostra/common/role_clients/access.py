@@ -114,7 +114,7 @@ class AccessClient(ServerClient):
         """Returns what depends on a token. Raises ``NotFound`` unless the token exists or was deleted recently."""
         response = await self._call("ListTokenUses", acl_pb2.ListTokenUsesRequest(accessor_id=accessor_id), wait_s=USES_WAIT_S)
         uses = (TokenUse(UseKind(each.kind), each.node, each.service_id, each.session_id) for each in response.uses)
-        return TokenUses(tuple(uses), response.omitted, response.is_replaced)
+        return TokenUses(tuple(uses), response.omitted, response.is_replaced, tuple(response.related_tokens))
 
     async def report_token_uses(self, node: str, instances: Sequence[InstanceTokens]) -> None:
         """Reports the tokens of a node's instances to the leader, which has requested them."""

@@ -146,3 +146,12 @@ async def test_an_instance_on_a_stream_depends_on_the_token_of_its_renewals(worl
 def test_a_notice_is_for_the_named_nodes_or_for_all():
     assert [is_notified(node, uses_notice(["a", "b"])) for node in ("A", "b", "c")] == [True, True, False]
     assert is_notified("c", uses_notice([str(number) for number in range(5000)]))
+
+
+async def test_the_valid_predecessor_and_successor_are_named_also_after_a_deletion(world):
+    first = record(world, await token(world, ""))
+    second = await successor_of(world, first)
+    third = await successor_of(world, second)
+    await as_admin(world, "delete", AccessKind.TOKEN, second.accessor_id)
+    found = [await as_admin(world, "token_uses", each.accessor_id) for each in (second, third)]
+    assert [(each.related_tokens, each.is_replaced) for each in found] == [((first.accessor_id, third.accessor_id), True), ((), False)]

@@ -71,3 +71,10 @@ def test_a_deletion_comes_first_and_a_failed_query_is_unknown(rostra, agent):
     done = rostra("acl", "token", "delete", f"-id={OLD}")
     assert (done.code, done.out, agent.requests[0].method) == (0, f'Token "{OLD}" deleted successfully\n', "DELETE")
     assert "unknown" in done.err
+
+
+def test_a_deletion_names_the_other_token_of_a_replacement(rostra, agent):
+    uses = {"Uses": [], "Omitted": 0, "Replaced": False, "RelatedTokens": [OLD]}
+    agent.responses = {f"DELETE /v1/acl/token/{NEW}": True, "GET /v1/catalog/datacenters": ["dc1"], f"GET /v1/acl/token-uses/{NEW}": uses}
+    done = rostra("acl", "token", "delete", f"-id={NEW}")
+    assert (done.code, done.err.endswith(f"rostra acl token delete -id {OLD}\n")) == (0, True)

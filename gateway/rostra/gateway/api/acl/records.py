@@ -129,11 +129,13 @@ class TokenUseRecord(Struct, rename="pascal"):
 
 
 class TokenUsesRecord(Struct, rename="pascal"):
-    """What depends on a token. ``omitted`` counts the uses that are not listed. ``replaced`` says that the token has a successor."""
+    """What depends on a token. ``omitted`` counts the uses that are not listed. ``replaced`` says that the token has a successor.
+    ``related_tokens`` are the accessor IDs of its predecessor and its successor, as far as they are valid."""
 
     uses: list[TokenUseRecord]
     omitted: int
     replaced: bool
+    related_tokens: list[str]
 
 
 class AuthMethodRecord(Struct, rename="pascal"):
@@ -217,7 +219,7 @@ def token_record(token: Token, *, is_bootstrap: bool = False) -> TokenRecord:
 
 def token_uses_record(found: TokenUses) -> TokenUsesRecord:
     uses = [TokenUseRecord(use.kind.value, use.node, use.service_id or UNSET, use.session_id or UNSET) for use in found.uses]
-    return TokenUsesRecord(uses, found.omitted, found.is_replaced)
+    return TokenUsesRecord(uses, found.omitted, found.is_replaced, list(found.related_tokens))
 
 
 def expanded_record(token: Token, expansion: Expansion) -> dict[str, Any]:
