@@ -16,7 +16,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.catalog.authorization.access_reads import ResolvedToken, expand_token, linked_ids, resolve, resolve_digest
-from rostra.catalog.authorization.sync_caller import SyncCaller
+from rostra.catalog.authorization.sync_caller import sync_caller
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.store.access_tables import changed_key
 from rostra.catalog.store.visibility import KEYS, SESSIONS, record_set, visible_set
@@ -143,8 +143,8 @@ class AccessControl:
             raise NotReady(RESTORING)
         if self._resolve(secret) is None:
             await self._catch_up()
-        if (secrets := self._sync_secrets(secret)) is not None:
-            return SyncCaller(await self.caller(secrets[0]), await self.caller(secrets[1]))
+        if (secrets := self._sync_secrets(secret)) and (found := sync_caller(await self.caller(secrets[0]), await self.caller(secrets[1]))):
+            return found
         while (resolved := self._resolve(secret)) is not None:
             await self._grants.prepare(resolved.token, resolved.policies, resolved.roles, asyncio.to_thread)
             if (found := self.caller_now(secret)) is not None:
@@ -171,7 +171,7 @@ class AccessControl:
         token = self._valid_token(digest(secret or ANONYMOUS_SECRET))
         if token is None or self.awaits_restore:
             agent, successor = map(self.caller_now, secrets) if (secrets := self._sync_secrets(secret)) else (None, None)
-            return None if agent is None or successor is None else SyncCaller(agent, successor)
+            return None if agent is None or successor is None else sync_caller(agent, successor)
         permissions = self._permissions.get(token.links)
         if permissions is None:
             resolved = expand_token(state.store.access, token)

@@ -34,6 +34,11 @@ class SyncCaller(Caller):
         return self._successor
 
 
+def sync_caller(agent: Caller, successor: Caller) -> SyncCaller | None:
+    """Returns None if ``agent`` cannot be the agent of any node. An ended secret alone must not count as a known token."""
+    return SyncCaller(agent, successor) if agent.allows_any(Resource.NODE, Level.WRITE) else None
+
+
 def require_agent_of(caller: Caller, node: str, store: Store) -> None:
     """Raises ``PermissionDenied`` unless the caller may act as the node's agent. In a secure cluster, only the node's own token may."""
     stored = store.nodes.get(fold(node))

@@ -155,3 +155,12 @@ async def test_the_valid_predecessor_and_successor_are_named_also_after_a_deleti
     await as_admin(world, "delete", AccessKind.TOKEN, second.accessor_id)
     found = [await as_admin(world, "token_uses", each.accessor_id) for each in (second, third)]
     assert [(each.related_tokens, each.is_replaced) for each in found] == [((first.accessor_id, third.accessor_id), True), ((), False)]
+
+
+async def test_an_ended_secret_without_an_agents_token_is_unknown(world):
+    old = record(world, await token(world, APP))
+    await successor_of(world, old)
+    await as_admin(world, "delete", AccessKind.TOKEN, old.accessor_id)
+    for no_agent in ("", await token(world, 'node_prefix "" { policy = "read" }')):
+        with acting_for(sync_secret(old.secret_id, no_agent)), pytest.raises(UnknownToken):
+            await AccessClient(world.channel).explain([], "")
