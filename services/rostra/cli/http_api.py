@@ -144,7 +144,8 @@ class Api:
         self._agents = [_Agent(address, "-http-addr", environ, flags)]
         _ = self._agents[0].tls  # reports invalid TLS files before the command does anything
         if not given.get("http_addr"):
-            self._agents += [_Agent(each, f"{failover.ADDRESSES}: address", environ, flags) for each in failover.other_addresses(environ)]
+            with_ca = {"CONSUL_CACERT": environ.get(failover.CA_FILE, ""), **environ}
+            self._agents += [_Agent(each, f"{failover.ADDRESSES}: address", with_ca, flags) for each in failover.other_addresses(environ)]
         self._agent = self._agents[0]
         """The agent of the latest connection."""
         self._has_connected = False
@@ -277,7 +278,8 @@ class Api:
 
     def _connect(self, method: str, path: str, timeout_s: float | None) -> http_wire.Connection:
         """Connects to the first agent that may serve the request and is up. Raises the ``OSError`` of the first one if none is."""
-        if failover.needs_first_address(method, path, is_local_agent=not self._agents[0].address.is_tls):
+        first = self._agents[0].address
+        if failover.needs_first_address(method, path, is_local_agent=not first.is_tls or first.host in failover.THIS_HOST):
             self._agent, others = self._agents[0], []
             remark = f"This command is about that node, so no other address of {failover.ADDRESSES} was tried"
         else:
