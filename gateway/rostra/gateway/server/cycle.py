@@ -127,9 +127,10 @@ class RequestCycle(ResponseWriter):
         listener = self.listener
         if self.trace and is_recording():  # a recorded trace must show the call to the service
             return False
-        request = listener.guard.admit_now(route, self.head.request(b"", self._protocol.peer))
-        key = request and listener.router.response_key(self.head, request.secret)
-        if request is None or key is None or (version := version_of(request)) is None:
+        unchecked = self.head.request(b"", self._protocol.peer)
+        if (version := version_of(unchecked)) is None or (request := listener.guard.admit_now(route, unchecked)) is None:
+            return False
+        if (key := listener.router.response_key(self.head, request.secret)) is None:
             return False
         version = version, request.permissions
         if (response := listener.last_responses.find(key, version)) is not None:

@@ -28,7 +28,7 @@ type Handler = Callable[[Request], Awaitable[HttpResponse | StreamedResponse]]
 type PrepareRead = Callable[[Request], Read | KeyReadTemplate | None]
 """Prepares a read from the request alone, so that it can be served without the route's handler. Returns None if the handler is needed."""
 type Version = Callable[[Request], object]
-"""Returns a value that changes before the response to an authorized request does, or None if that is unknown."""
+"""Returns a value that changes before the response does, or None if that is unknown. The request has no token or permissions yet."""
 type RequestCheck = Callable[[Request], None]
 
 SHORT_BODY_BYTES: Final = 1024
