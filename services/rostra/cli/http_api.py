@@ -163,6 +163,11 @@ class Api:
             self._scope["stale"] = ""
 
     @property
+    def skipped_address(self) -> str:
+        """The user's first address if it was down and another agent has responded, and otherwise empty."""
+        return "" if self._agent is self._agents[0] else self._agents[0].address.url
+
+    @property
     def has_token(self) -> bool:
         """Whether a flag or a variable gives a token."""
         return bool(self._token_source)

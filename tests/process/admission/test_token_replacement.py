@@ -180,7 +180,9 @@ def test_the_servers_end_the_old_token_at_the_stated_time(site):
     timed = Application(site["client"], "timed")
     timed.register(1, {"TTL": "1h"})
     assert "need the new token before then" in timed.rotate("-finish-in=1h").stderr
-    assert "Cannot postpone" in timed.rotate("-finish-in=2h").stderr
+    until = timed.rotate().stdout.partition("still works")[2]
+    again = timed.rotate("-finish-in=2h")
+    assert (again.returncode, "cannot be extended" in again.stderr, "until" in until, again.stdout.endswith(until)) == (0, True, True, True)
     with timed.stays_in_dns(1):
         assert timed.beat(1) == 200
         assert "still works until" in timed.rotate("-finish-in=2s").stdout

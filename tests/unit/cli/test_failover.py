@@ -78,6 +78,19 @@ def test_a_remote_agent_is_the_only_one_for_its_changes_and_its_maintenance(rost
     assert (done.code, agent.requests, "no other address" in done.err) == (1, [], True)
 
 
+def test_the_status_of_another_node_does_not_pass_for_that_of_a_dead_one(rostra, agent, first, monkeypatch) -> None:
+    url = use(monkeypatch, "https", first, agent.address)
+    monkeypatch.setattr(failover, "THIS_HOST", ())
+    healthy = {"subject": "servers", "state": "passing", "text": "All are healthy.", "advice": ""}
+    status = {"node": "s1", "datacenter": "dc1", "state": "passing", "verdicts": [healthy], "services": [], "hidden": []}
+    agent.responses["GET /v1/console/status"] = status
+    done = rostra("status")
+    shown = " ".join(done.out.split())
+    assert (done.code, "is well" in shown, "skipped" in shown, "All are healthy." in shown) == (2, False, False, True)
+    assert f"{url} is not responding. The other results are those of s1." in shown
+    assert rostra("status", f"-http-addr={agent.address}").code == 0
+
+
 def test_the_rotation_after_a_compromise_goes_to_no_other_server(rostra, agent, first, monkeypatch, tmp_path) -> None:
     use(monkeypatch, "https", first, agent.address)
     monkeypatch.setattr("rostra.cli.commands.rotate_all._with_retries", lambda call: call())

@@ -5,6 +5,7 @@ import json
 import os
 import re
 import shlex
+import stat
 from collections.abc import Generator
 from pathlib import Path
 from typing import Final
@@ -13,6 +14,7 @@ from rostra.cli.acl.objects import Object
 from rostra.cli.files import write_atomically
 from rostra.cli.flags import Namespace
 from rostra.cli.http_api import FORBIDDEN, Api, Refused
+from rostra.cli.output import print_error
 from rostra.common.files.locks import Taken, lock_file
 from rostra.errors import BadRequest, Conflict
 
@@ -81,11 +83,26 @@ class TokenFile:
         self._lines = [line.replace(old_id, new_id) if line.startswith("#") else line for line in self._lines]
 
     def write(self, secret: str, comment: str) -> None:
-        """Durably writes the token and an optional comment. The file keeps its owner, which may be the agent's user."""
+        """Durably writes the token and an optional comment. The file keeps its owner, which may be the agent's user, and a group that
+        may read it."""
         others = [line for line in self._lines if not line.startswith((TOKEN_LINE_PREFIX, TO_CREATE, TO_DELETE))]
         self._lines = [*others, TOKEN_LINE_PREFIX + shlex.quote(secret), *([comment] if comment else [])]
         target = self.path.resolve()
         before = target.stat() if target.exists() else None
         write_atomically(target, "".join(f"{line}\n" for line in self._lines).encode(errors="surrogateescape"))
-        if before is not None and os.geteuid() == 0:
-            os.chown(target, before.st_uid, before.st_gid)
+        if before is not None:
+            _restore_readers(target, before)
+
+
+def _restore_readers(path: Path, before: os.stat_result) -> None:
+    """Lets the owner and the group of the replaced file read the new one. If everybody could read it, only the owner now can."""
+    if os.geteuid() == 0:
+        os.chown(path, before.st_uid, before.st_gid)
+    readers = before.st_mode & (stat.S_IRGRP | stat.S_IROTH)
+    if readers == stat.S_IRGRP:
+        with contextlib.suppress(PermissionError):  # the user is not in that group
+            os.chown(path, -1, before.st_gid)
+            path.chmod(0o640)
+            return
+    if readers:
+        print_error(f"Warning: other users could read {path}. Now only its owner can.")

@@ -11,6 +11,8 @@ from rostra.cli.output import visible
 from rostra.errors import UNKNOWN_TOKEN, RostraError
 
 MAX_LISTED: Final = 20
+UNKNOWN: Final = "  unknown: "
+"""The start of a line about a query that failed."""
 _EFFECTS: Final = {
     "renewal": "fails without the token, which its heartbeats, renewals or checks use",
     "unknown": "unknown: its agent is down or older than 0.13, or there was no heartbeat yet",
@@ -35,7 +37,7 @@ def dependents_of(api: Api, accessor_id: str, *, is_local: bool = False) -> Depe
     try:
         datacenters = [""] if is_local else _datacenters(api)
     except RostraError as error:
-        return Dependents([f"  unknown: {error}"], [], set())
+        return Dependents([f"{UNKNOWN}{error}"], [], set())
     without_token = 0
     for datacenter in datacenters:
         where = f" in {datacenter}" if len(datacenters) > 1 else ""
@@ -46,7 +48,7 @@ def dependents_of(api: Api, accessor_id: str, *, is_local: bool = False) -> Depe
             if isinstance(error, Refused) and _has_other_tokens(api, error, is_federated=bool(where)):
                 without_token += 1
             else:
-                found.at_risk.append(f"  unknown: {error}")
+                found.at_risk.append(f"{UNKNOWN}{error}")
             continue
         found.related_tokens.update(response["RelatedTokens"])
         kept = [use for use in response["Uses"] if response["Replaced"] and use["Kind"] == "registration"]
@@ -54,7 +56,7 @@ def dependents_of(api: Api, accessor_id: str, *, is_local: bool = False) -> Depe
         found.at_risk.extend(_lines(at_risk, where, 0 if kept else response["Omitted"], with_effect=True))
         found.kept.extend(_lines(kept, where, response["Omitted"] if kept else 0, with_effect=False))
     if without_token == len(datacenters):
-        found.at_risk.append("  unknown: the servers have no record of this token")
+        found.at_risk.append(f"{UNKNOWN}the servers have no record of this token")
     return found
 
 

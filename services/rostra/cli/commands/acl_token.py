@@ -8,7 +8,7 @@ from rostra.cli.acl import common_commands
 from rostra.cli.acl.common_commands import add_key_flags, add_output_flags, key_of, new_parser, show
 from rostra.cli.acl.link_flags import Links, add_append_flags, add_link_flags, links, merge, required_links
 from rostra.cli.acl.objects import TOKENS, AccessObjects, Object, objects
-from rostra.cli.acl.token_uses import dependents_of
+from rostra.cli.acl.token_uses import UNKNOWN, dependents_of
 from rostra.cli.flags import Namespace
 from rostra.cli.http_api import Api
 from rostra.cli.output import print_error, print_line, visible
@@ -105,7 +105,9 @@ def run_delete(arguments: Sequence[str]) -> int:
             f"Another token of the same grant is still valid. To revoke all its access, also run: rostra acl token delete -id {other}"
         )
     if at_risk:
-        print_error("\n".join(["Warning: the token was in use, or may have been. Give these applications another one:", *at_risk]))
+        is_unknown = all(line.startswith(UNKNOWN) for line in at_risk)
+        in_use = "the token was in use, or may have been. Give these applications another one:"
+        print_error("\n".join([f"Warning: {'could not check what depended on the token:' if is_unknown else in_use}", *at_risk]))
     return exits.OK
 
 

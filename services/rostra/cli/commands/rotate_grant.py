@@ -44,7 +44,7 @@ def rotate(name: str, options: Namespace) -> None:
         new, old = _replace(tokens, name, TokenFile(path))
     print_line(f"Wrote the new token {new['AccessorID']} to {path}. It is a secret: deploy it to all that use the old one.")
     if overlap_s:
-        old = tokens.update(old["AccessorID"], {**old, "ExpirationTime": "", "ExpirationTTL": round(overlap_s * 1e9)})
+        old = _end_within(tokens, old, overlap_s)
     until = f" until {old['ExpirationTime'][:19].replace('T', ' ')} UTC" if old.get("ExpirationTime") else ""
     print_line(f"The old token {old['AccessorID']} still works{until}. To end it, run: rostra rotate token {shlex.quote(name)} -finish")
     if overlap_s and (at_risk := dependents_of(api, old["AccessorID"], is_local=old["Local"]).at_risk):
@@ -58,6 +58,17 @@ def _overlap_s(text: str) -> float:
     except ValueError:
         pass
     raise BadRequest("-finish-in: expected a duration from 1s to 8760h, such as 2h", field="finish-in")
+
+
+def _end_within(tokens: AccessObjects, old: Object, overlap_s: float) -> Object:
+    """Returns the old token with its expiration time. An earlier time stays, such as that of an interrupted run."""
+    try:
+        return tokens.update(old["AccessorID"], {**old, "ExpirationTime": "", "ExpirationTTL": round(overlap_s * 1e9)})
+    except Refused as refused:
+        if "Cannot postpone" not in refused.reason:
+            raise
+    print_error("Warning: the old token already expires before that time, and cannot be extended.")
+    return old
 
 
 def _replace(tokens: AccessObjects, name: str, file: TokenFile) -> tuple[Object, Object]:

@@ -77,6 +77,8 @@ def run(arguments: Sequence[str]) -> int:
             break
         time.sleep(1)
         status = _fetch_status(api)
+    if api.skipped_address:
+        status = _with_skipped_agent(status, api.skipped_address)
     if options.format == "json":
         print_json(status)
     else:
@@ -84,6 +86,14 @@ def run(arguments: Sequence[str]) -> int:
             print_error(f"No token was given. {HOW_TO_SIGN_IN}")
         _show(status)
     return exits.OK if status["state"] == "passing" else exits.UNHEALTHY
+
+
+def _with_skipped_agent(status: Status, address: str) -> Status:
+    """Adds that the agent which the user has named is down, so that the health of another node is not taken for its own."""
+    text = f"The agent at {address} is not responding. The other results are those of {status['node'] or 'another agent'}."
+    advice = "Start that agent. If it was removed, delete its address from CONSUL_HTTP_ADDR and CONSUL_HTTP_ADDRS."
+    skipped = _single_result_status("agent", "critical", text, advice)
+    return {**status, "state": "critical", "node": "", "verdicts": [*skipped["verdicts"], *status["verdicts"]]}
 
 
 def _only_lacks_backup(status: Status) -> bool:
@@ -141,7 +151,7 @@ def _show(status: Status) -> None:
         first, *rest = _wrap(verdict["text"], text_width) + (_wrap(f"To do: {verdict['advice']}", text_width) if verdict["advice"] else [])
         label: str = LABELS.get(verdict["subject"]) or verdict["subject"]
         rows += [[label, verdict["state"], first], *(["", "", line] for line in rest)]
-    if not status["node"]:
+    if not status["node"] and len(verdicts) == 1:
         rows.append(["others", "unknown", "The other checks were skipped."])
     print_table(rows, COLOURS)
     if status["services"]:

@@ -60,6 +60,14 @@ def test_the_file_selects_among_tokens_with_one_name_and_gets_the_new_id(rostra,
     assert file.read_text() == f"# To undo: rostra acl token delete -id {NEW}\nexport CONSUL_HTTP_TOKEN=secret-b\n"
 
 
+@pytest.mark.parametrize(("before", "after", "warns"), [(0o600, 0o600, False), (0o640, 0o640, False), (0o644, 0o600, True)])
+def test_the_group_keeps_its_access_to_the_file_but_other_users_do_not(rostra, agent, file, before, after, warns):
+    agent.responses = {"GET /v1/acl/tokens": [token(OLD)], "PUT /v1/acl/token": token(NEW, Replaces=OLD)}
+    file.chmod(before)
+    done = rostra("rotate", "token", "shop")
+    assert (done.code, file.stat().st_mode & 0o777, "only its owner" in done.err) == (0, after, warns)
+
+
 def test_a_token_that_an_old_server_has_not_linked_is_deleted(rostra, agent, file):
     agent.responses = {"GET /v1/acl/tokens": [token(OLD)], "PUT /v1/acl/token": token(NEW), f"DELETE /v1/acl/token/{NEW}": True}
     assert "0.13" in rostra("rotate", "token", "shop").err
@@ -70,7 +78,7 @@ def test_a_deletion_comes_first_and_a_failed_query_is_unknown(rostra, agent):
     agent.responses = {f"DELETE /v1/acl/token/{OLD}": True, "GET /v1/catalog/datacenters": ["dc1"]}
     done = rostra("acl", "token", "delete", f"-id={OLD}")
     assert (done.code, done.out, agent.requests[0].method) == (0, f'Token "{OLD}" deleted successfully\n', "DELETE")
-    assert "unknown" in done.err
+    assert ("unknown" in done.err, "was in use" in done.err) == (True, False)
 
 
 def test_a_deletion_names_the_other_token_of_a_replacement(rostra, agent):
