@@ -56,7 +56,7 @@ async def test_a_read_shares_the_barrier_in_flight_until_the_next_commit(world, 
     await until(lambda: catalog.barriers)
     assert hub.barrier(Consistency.DEFAULT) is sent
     others = [hub.barrier(Consistency.CONSISTENT), hub.stream.barrier(Consistency.DEFAULT)]
-    hint.count_change("")
+    hint.count_change()
     others.append(hub.barrier(Consistency.DEFAULT))
     assert sent not in others
     catalog.barrier_gate.set()
