@@ -139,6 +139,7 @@ NOT_SENT: Final = {
 """Request fields that are not varied, with the fields inside them."""
 
 NOT_COMPARED: Final = {
+    **_because("the gateway computes the health routes from it; see test_last_responses.py", "ListLocalServicesResponse.checks"),
     **_because("needs an outage; see tests/browser/test_outage.py", *_fields("Period", "from_ms until_ms")),
     **_because(
         "HTTP has no pages; see test_grpc_lists.py",
