@@ -213,7 +213,7 @@ acl policy list -token-file {folder}/job.jwt -token {a}f
 """
 OTHERWISE_SAID = re.compile(
     r"""(?sx) \nUsage:.* | Error\ connecting\ to.* | parameter\. | (?<=reset\ index:\ )\d+ | The\ token\ has\ lost.*
-    | Warning:\ the\ token\ was\ in\ use.*
+    | Warning:\ (?:the\ token\ was\ in\ use|could\ not\ check\ what\ depended).*
     | Error\ (when\ retrieving\ current[a-z ]+ | reading[a-z ]+"[^"]*" | determining[a-z ]+ID):
     | (Unexpected\ response\ code:\ 403 | Token\ not\ found\ with\ ID\ "[^"]*")\ (?=\(ACL\ not\ found\))"""
 )
