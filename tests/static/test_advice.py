@@ -132,6 +132,7 @@ EXCLUDED = {
     ("local/refusals.py", "It has its own token"): "removes a setting",
     ("container_routes.py", "it has no label"): "removes a label",
     ("status/runners.py", "delete the check"): "deregisters one check",
+    ("commands/status.py", "delete its address"): "edits two environment variables",
 }
 
 
