@@ -5,13 +5,16 @@ neither another token nor the metrics port can see a name.
 """
 
 import asyncio
+import logging
 import math
+import time
 from typing import Final
 
 from prometheus_client import Gauge, Metric
 
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
+from rostra.common.log_limit import LogLimit
 from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.catalog import ReadOptions
@@ -19,6 +22,8 @@ from rostra.common.role_clients.console import ConsoleClient
 from rostra.common.telemetry.text_format import as_text, quoted
 from rostra.errors import RostraError, Unavailable
 from rostra.v1.console_pb2 import ListServiceHealthRequest, ListServiceHealthResponse, ServiceHealth, Window
+
+log = logging.getLogger("rostra.gateway.http")
 
 INSTANCES: Final = Gauge(
     "rostra_service_instances",
@@ -49,6 +54,7 @@ class ServiceMetrics:
     def __init__(self, console: ConsoleClient) -> None:
         self._console = console
         self._turn = asyncio.Lock()
+        self._log_limit = LogLimit(1)
 
     async def text(self, caller: Caller) -> bytes:
         """Returns both metrics in the text format. If any part of the list is unknown, it has no service."""
@@ -58,8 +64,10 @@ class ServiceMetrics:
             try:
                 async with asyncio.timeout(TIMEOUT_S), self._turn:
                     pages, omitted = await self._read()
-            except RostraError, TimeoutError:
-                pass
+            except (RostraError, TimeoutError) as error:
+                if self._log_limit.allows("unknown", time.monotonic()):
+                    reason = str(error) or f"the catalog did not respond within {TIMEOUT_S:g} s"
+                    log.warning("a scrape lacks the health of services", extra={"error": reason})
         gauge = _family(OMITTED)
         gauge.add_sample(gauge.name, {}, omitted)
         return b"".join([as_text([gauge, _family(INSTANCES)]), *pages])

@@ -66,3 +66,15 @@ async def test_a_list_that_is_partly_unknown_shows_no_service(monkeypatch, fault
     if fault == "hangs":
         monkeypatch.setattr(service_metrics, "TIMEOUT_S", 0.01)
     assert await scrape(Catalog(["a", "b", "c"], spoil)) == ({}, "nan")
+
+
+@pytest.mark.parametrize(("error", "reason"), [(Unavailable("no catalog"), "no catalog"), (TimeoutError(), "did not respond within 4 s")])
+async def test_the_cause_of_unknown_health_is_logged_once(caplog, error, reason):
+    class Failing:
+        async def list_service_health(self, *_):
+            raise error
+
+    metrics = service_metrics.ServiceMetrics(Failing())
+    for _ in range(2):
+        assert b"rostra_services_omitted NaN" in await metrics.text(ANYONE)
+    assert [reason in record.error for record in caplog.records] == [True]
