@@ -2,6 +2,11 @@
 
 Both clusters have three durable servers, mutual TLS between them, TLS to clients, and a token per key prefix. All requests go to the
 leader, and every read is confirmed by a quorum.
+
+- Requests go to the leader on 16 connections, or on one in the "sequential" rows. Each reads or writes one random key.
+- Watchers each have their own connection, and all watch the same key.
+- The load generator is the same single Python process for both. Its overhead narrows the differences in throughput and latency, so CPU
+  time is the better comparison. etcd reaches higher throughput with its own benchmark tool.
 """
 
 import itertools

@@ -1,4 +1,16 @@
-"""What preloading gains and costs, and mixed traffic: a server as five services, beside a single process and Consul."""
+"""What preloading gains and costs, and mixed traffic: a server as five services, beside a single process and Consul.
+
+Each is one durable server without TLS or ACLs. The five services have the settings of ``compose-five.yaml``, without a container engine.
+The servers take turns, and values are medians of the rounds. CPU time covers all processes.
+
+- Lookups name 4,400 services with one to three instances, which DNS has preloaded. Nothing is written meanwhile. Without hints, a first
+  lookup needs a round trip to the leader.
+- Registrations include the preloading that follows them. Each new service gets two instances, and the agent ends with 2,800.
+- Writes with 64 at a time fill the batches. They run in seven rounds of 1,280 different writes.
+- Mixed traffic has 500 services with Zipf popularity and 200 watchers. Each second brings 200 lookups, 30 health reads and 4 writes, half
+  of them check results and half deployments. It runs three times for 12 s.
+- Memory is measured with the nodes and services of the large data set, before any lookup.
+"""
 
 import argparse
 import asyncio

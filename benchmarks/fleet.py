@@ -1,6 +1,27 @@
 """The requests of a fleet, beside Consul: how many one server answers, and what one costs all agents together. ``report.py`` runs them.
 
 Both programs hold the same data (``fleet_data``), and get the same requests (``fleet_operations``) in turn.
+
+- ACLs deny by default, with 5,000 tokens and 100 policies. Each token reads a key and a service before any measurement. The run with ACLs
+  covers a subset of the rows.
+- Samples last about 0.15 s, or 40 to 700 requests, on 16 established connections. Each HTTP request has a unique trace header. The median
+  of short samples excludes infrequent work such as garbage collection, which shows in the ratio's range.
+- Throughput (requests/s) is measured at the leader. The rows for the first three DNS queries per name rotate through all servers.
+- Server selection. In a cluster this small, rostra's client agent connects to the leader. Consul's picks any server, and a follower adds
+  about 50 % to its cost, so it is restarted before each row until it uses the leader. The environment table counts the rows where this
+  failed. It can still switch servers during a row.
+- Consul's caches are disabled, as by default, except in rows marked ``?cached`` or ``use_cache`` (``dns_config.use_cache``). Cached
+  responses can be stale.
+- cold, first: Each request names a service, key or prefix that the agent has not served before. The services have one to three instances,
+  except for 100 of the 3,000 in the DNS rows.
+- warm: The agent has served each of 3,000 services, 1,000 keys and 1,000 ten-key prefixes three times. Throughput rows choose uniformly
+  among them.
+- KV read, KV prefix read: Concurrent CPU time rows choose uniformly among all keys or prefixes.
+- sequential: One request at a time, on one connection. Keys follow a Zipf distribution, so rare keys are still cold.
+- isolated: Each write is followed by a 60 ms pause, whose CPU time is included. At higher rates, rostra's leader batches its messages.
+- gzip: Requests have ``Accept-Encoding: gzip``, the default of most HTTP clients. Consul then compresses every response.
+- repeated health read: Ten services with one to three instances each.
+- changing instances: The service receives 50 updates per second.
 """
 
 import asyncio

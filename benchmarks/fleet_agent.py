@@ -1,4 +1,8 @@
-"""A client agent that has just joined each fleet: its start, its memory, its CPU time at rest, and commands that ask it."""
+"""A client agent that has just joined each fleet: its start, its memory, its CPU time at rest, and commands that ask it.
+
+- client agent: An additional agent without services. It serves one read at the start, and its idle usage is measured for 10 s after the
+  request rows. The CLI commands use this agent, and report elapsed time.
+"""
 
 import http.client
 import os

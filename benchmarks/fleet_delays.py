@@ -1,4 +1,11 @@
-"""How long the users of a fleet wait: requests at a fixed rate, a failed check until DNS shows it, and one change for many watchers."""
+"""How long the users of a fleet wait: requests at a fixed rate, a failed check until DNS shows it, and one change for many watchers.
+
+- 200 requests/s: The mixed workload without blocking queries, sent to the client agent on a fixed schedule (open loop). A sample has 90
+  requests for the median and 450 for the p99.
+- check failure until DNS update: 12.6 ms | 91.6 ms | 0.14 (0.082 to 0.21) | 15
+- 1,000 watchers: Blocking queries at the client agent, for one service with 20 instances. A sample lasts from a check update until the
+  last response.
+"""
 
 import asyncio
 import json

@@ -3,6 +3,12 @@
 rostra remembers which lists a process was asked for, and answers later reads from a view. So each of its samples asks another process:
 each of the three servers, or each of three new clients. Consul makes every response anew, and is asked where that costs it least: at the
 leader, or at the client that uses the leader.
+
+- first list: CPU time until 50 ms after the response, without gzip. rostra caches lists, so each of the three samples uses a different
+  server or a new client agent. Consul is queried at its leader or client agent. The "via client" rows run last, so the server has already
+  served the list.
+- first list, large service: The health, catalog and checks endpoints together, each for a different service with 1,000 instances.
+- first list, all keys: ``?recurse`` and ``?keys`` together.
 """
 
 import asyncio

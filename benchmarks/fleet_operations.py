@@ -1,4 +1,10 @@
-"""What the fleet asks: one kind of request for each row, and the mix."""
+"""What the fleet asks: one kind of request for each row, and the mix.
+
+- mixed workload: 40 % DNS, 15 % health reads, 20 % KV reads, 5 % prefix reads, 6 % session renewals, 2 % instance updates, and 4 % each
+  of TTL updates, KV writes and transactions. 400 blocking queries are open. Unmeasured writes release them afterwards, because Consul
+  retains the queries of disconnected clients.
+- mixed workload, warm: 811 µs | 1,410 µs | 0.58 (0.18 to 0.74) | 15
+"""
 
 import base64
 import bisect

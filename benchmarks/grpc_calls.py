@@ -1,4 +1,10 @@
-"""The CPU time of small gRPC calls, compared with an empty call or with the equivalent HTTPS request to Consul."""
+"""The CPU time of small gRPC calls, compared with an empty call or with the equivalent HTTPS request to Consul.
+
+- ``DnsService.Query``, ``GetKeys``: Wire-format queries for 100 services with 8 to 20 instances, and reads of one random key. The empty
+  call is ``grpc.health.v1.Health/Check`` on the same 16 connections.
+- ``UpdateTtl``, ``RegisterService``: A TTL update with the same status stays on the agent. Samples of 50 status changes or 32 new
+  instances are measured until the catalog has them all.
+"""
 
 import asyncio
 import itertools

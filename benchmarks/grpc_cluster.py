@@ -1,4 +1,9 @@
-"""The data set of the gRPC benchmarks, and connections to the clusters that hold it."""
+"""The data set of the gRPC benchmarks, and connections to the clusters that hold it.
+
+The cluster and catalog are those of ``fleet``, with ACLs, 10,000 keys and 100 tokens. rostra is called over gRPC with TLS. Consul 1.8 has
+no equivalent gRPC API, so it receives the corresponding HTTPS request, without gzip. Both use their default consistency mode. Unless a
+row says otherwise, values are the CPU time of all agents per request or change, minus idle usage.
+"""
 
 import asyncio
 import itertools

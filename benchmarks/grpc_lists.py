@@ -1,4 +1,8 @@
-"""The CPU time of repeated reads of a changing list at the leader: rostra over gRPC, and Consul over HTTPS."""
+"""The CPU time of repeated reads of a changing list at the leader: rostra over gRPC, and Consul over HTTPS.
+
+One write and 20 reads on four connections to the leader. Every read must reflect the write, whose cost is included. The lists have 1,000
+nodes, 300 instances or 1,000 checks.
+"""
 
 import random
 from collections.abc import Awaitable, Callable, Iterator, Sequence

@@ -1,4 +1,13 @@
-"""The cost of one change to a service or key that many clients watch, at a client agent and at a gateway replica."""
+"""The cost of one change to a service or key that many clients watch, at a client agent and at a gateway replica.
+
+- 400 watchers: ``WatchServiceInstances`` streams or blocking queries for a service with 20 instances, at the client agent. Each watcher
+  has its own connection and one of ten tokens. Delivery time lasts from a check update until the last watcher has it, and includes the
+  load generator's work. CPU time continues for another 60 ms.
+- 400 watchers, replica: The servers' CPU time for one change with 400 watchers at a gateway replica, compared with one watcher there.
+- 5,000 watchers: Ten streams on each of 500 connections to a new gateway replica. Memory is its growth after four changes, including the
+  connections.
+- key watchers: ``WatchKeys`` streams for a prefix with 20 keys, with one token. Otherwise as the two above.
+"""
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import AsyncExitStack

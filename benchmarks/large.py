@@ -1,4 +1,15 @@
-"""The large size, beside Consul: what long work costs one server, and whether it holds up small requests. ``report.py`` runs the steps."""
+"""The large size, beside Consul: what long work costs one server, and whether it holds up small requests. ``report.py`` runs the steps.
+
+- Data. 100,000 instances of 11,500 services on 10,000 nodes, one check per instance and node, and 1,000,000 keys with 100-byte values.
+  The service ``wide`` has 8,000 instances. Both systems restore the same backup, and then restart from their own snapshot.
+- Idle CPU time is the median of three 10 s windows, which excludes infrequent work such as full garbage collections.
+- Endpoint and gRPC method rows show the server's CPU time for one read, in table order. Consul is measured only for the large lists that
+  its version supports. A request fails if it returns an error, omits items, or takes more than 180 s.
+- Large service rows show the elapsed time of three consecutive health reads of ``wide``: with ``?passing``, with a tag, and with a filter
+  expression. The last two each select a third of the instances.
+- Backup and restore use ``/v1/snapshot`` and each system's own file. Meanwhile, a KV read, a health read and a DNS query each run up to
+  20 times per second. CPU time includes these reads and ends when the server is idle. Elapsed time ends with the response.
+"""
 
 import asyncio
 import itertools

@@ -1,4 +1,8 @@
-"""How much longer a small read takes during a backup of 100,000 keys. rostra's backup is a scheduled one; Consul has no schedule."""
+"""How much longer a small read takes during a backup of 100,000 keys. rostra's backup is a scheduled one; Consul has no schedule.
+
+- During a backup. The health read is the first for a service with 500 instances, on a server with 100,000 keys. rostra runs a scheduled
+  backup; Consul has no scheduler and serves ``/v1/snapshot``. The slowdown is relative to the same read without a backup.
+"""
 
 import asyncio
 import math

@@ -1,5 +1,9 @@
 """Three servers of rostra with ``raft_multiplier = 1`` go through backups, a garbage collection and every list, under steady small
-requests. There must be no election, and no request may fail."""
+requests. There must be no election, and no request may fail.
+
+- Three servers. A rostra cluster runs a garbage collection on each server, a scheduled backup, and every list at the leader. Meanwhile,
+  each server receives the same three reads and a write. These small requests fail if the response is wrong or takes more than 10 s.
+"""
 
 import asyncio
 import time

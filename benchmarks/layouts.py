@@ -1,4 +1,12 @@
-"""The requests of the part "process layouts". rostra and Consul get the same ones in turn."""
+"""The requests of the part "process layouts". rostra and Consul get the same ones in turn.
+
+- Requests use the default consistency mode and 16 connections, unless the row says otherwise. Each has a unique trace header. The systems
+  alternate for 11 rounds of 50 to 5,000 requests, or three rounds with new services. A round is short, so its p99 latency is noisy. The
+  Python load generator shares the two cores, which lowers the highest ratios.
+- New service names have not been looked up before. A server's separate DNS has preloaded them, at a cost to their registration.
+- CPU time covers all processes of the layout, including their background work.
+- Idle usage is measured for 30 s, before any data is stored.
+"""
 
 import asyncio
 import itertools

@@ -1,6 +1,15 @@
 """When does a lock holder learn that its node has failed, and when does a rival hold the lock, with rostra and with Consul?
 
 Plays the scenes of tests/interop/locks, which need root. docs/benchmarks/locks.md has the method.
+
+Each holder believes that it holds its lock until:
+
+- Go ``Lock`` and ``Semaphore`` of ``consul/api`` 1.35.0: The channel closes. "Retries" is ``MonitorRetries: 3``, and the semaphore has
+  one slot
+- ``consul lock`` 1.8.7, ``rostra lock``: The child process receives SIGTERM
+- Vault 2.0.1 with Consul storage: It logs that it stops active operation
+- The Python client's ``lock`` and ``election``: The block is cancelled
+- gRPC ``Elect``, with the keepalive pings of examples/elect_leader.py: ``leads`` becomes false, or the stream ends
 """
 
 import argparse
@@ -75,7 +84,7 @@ def main() -> None:
     about = machine.describe(os.environ["PATH"])
     with tempfile.TemporaryDirectory(prefix="lock-holders-") as scratch:
         results = page.Results(about, run_trials(cases, options.jobs, (options.logs or Path(scratch)).absolute()))
-    print("", pages.lock_holders(results), sep="\n")
+    print("", pages.lock_holders(results, SCENES), sep="\n")
     if options.publish:
         publish(results)
     if failed := len(cases) - len(results.trials):

@@ -32,6 +32,15 @@ FAULTS_IN_TURN: Final = {
     Fault.ROLLING_RESTART: "rolling restart",
 }
 MODES: Final = {Mode.DEFAULT: "", Mode.ACLS: ", with ACLs", Mode.ETCD: ", on etcd"}
+SHOWN: Final = tuple(
+    scene
+    for scene in SCENES
+    if scene.mode is Mode.DEFAULT
+    and not scene.split
+    and scene.target in (Place.CLIENT, Place.LEADER, None)
+    and scene.fault != Fault.STOPPED
+)
+"""The scenes of the page. The samples have all."""
 
 
 class Trial(msgspec.Struct, frozen=True):
@@ -56,16 +65,19 @@ def read(root: Path) -> Results:
     return msgspec.json.decode((root / SAMPLES).read_bytes(), type=Results)
 
 
-def tables(results: Results) -> dict[str, list[list[str]]]:
+def tables(results: Results, scenes: Sequence[Scene]) -> dict[str, list[list[str]]]:
     """Returns the rows of each table by its title. The first row is the head."""
     return {
-        "The holder's node fails": [["Failure", "System", *KINDS.values()], *_failures(results)],
-        "Faults that must cost no lock": [["Fault", "Holders use", *(f"Lost with {system}" for system in SYSTEMS)], *_harmless(results)],
+        "The holder's node fails": [["Failure", "System", *KINDS.values()], *_failures(results, scenes)],
+        "Faults that must cost no lock": [
+            ["Fault", "Holders use", *(f"Lost with {system}" for system in SYSTEMS)],
+            *_harmless(results, scenes),
+        ],
     }
 
 
-def _failures(results: Results) -> Iterator[list[str]]:
-    for scene in SCENES:
+def _failures(results: Results, scenes: Sequence[Scene]) -> Iterator[list[str]]:
+    for scene in scenes:
         if scene.target is None or not _is_costly(scene, scene.target):
             continue
         for system in SYSTEMS:
@@ -75,8 +87,8 @@ def _failures(results: Results) -> Iterator[list[str]]:
                 yield [_title(scene) if system == OURS else "", system, *row]
 
 
-def _harmless(results: Results) -> Iterator[list[str]]:
-    for scene in SCENES:
+def _harmless(results: Results, scenes: Sequence[Scene]) -> Iterator[list[str]]:
+    for scene in scenes:
         if places := [place for place in scene.places if not _is_costly(scene, place)]:
             nodes = ", ".join(_node(scene, place) for place in places)
             yield [_title(scene), nodes, *(_losses(results.of(system, scene), places) for system in SYSTEMS)]

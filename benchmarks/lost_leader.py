@@ -1,6 +1,13 @@
 """Does PostgreSQL under Patroni keep its primary while the leader of the servers is killed, frozen or cut off?
 
 Each trial has a new cluster in network namespaces, so it needs root. All trials of a round run at the same time: they mostly wait.
+
+- Cluster. Each trial starts three servers and two client agents in network namespaces, with TLS and ACLs. rostra uses its default timing.
+  Consul runs both with its default timing and with ``raft_multiplier = 1``, which its manual recommends for production.
+- Database. Patroni 4.1.5 manages a PostgreSQL 15 primary and replica, each with its own client agent. It uses the default timeouts
+  (``ttl`` 30, ``loop_wait`` 10, ``retry_timeout`` 10), and ``failsafe_mode`` is disabled.
+- Result. Each cell counts the trials in which Patroni demoted the primary. The benchmark inserts one row per second for 50 s. The
+  durations in parentheses are the outages during which no database accepted writes.
 """
 
 import argparse

@@ -8,6 +8,9 @@ the cost of one agent at rest has something subtracted. Each step has a time lim
 The run passes if, after the kill, all agents had a server within 30 s, there was no election, and at most 1 % of the reads failed; after
 the stall, all heard of a leader within 30 s; and no watch missed a change. ``scale_run`` adds a lock and DNS, and explains the last line.
 The limits of CPU time and memory depend on the machine: a row says MISSED, and the result stays.
+
+The idle cost per agent is higher in small clusters: a server with up to 200 agents sends each of them more than twice as many status
+reports.
 """
 
 import argparse

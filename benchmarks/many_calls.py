@@ -3,6 +3,12 @@
 The loads are registration streams (``streams``), blocking queries over HTTP (``queries``) and blocking reads over gRPC (``reads``). The
 clients are spread over the servers, and move to another one when theirs fails. The run passes if no registered application was removed,
 and every client is served again. ``scale_run`` adds a lock and DNS, and explains the last line.
+
+- registration streams: The Python client, with a grace period of 60 s, so each sends a heartbeat every 16 s. The default of 10 s causes
+  six times as many. The clients share a few connections to each server
+- blocking queries over HTTP: Each has its own connection, and watches the health of one of 100 services. The gateway serves them from its
+  cache
+- blocking reads over gRPC: Each watches one of 100 nodes with ``ListNodeServices``. A separate gateway forwards every one to its catalog
 """
 
 import argparse

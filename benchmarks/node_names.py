@@ -2,6 +2,9 @@
 
 Each rostra sample uses a new process and queries as many names as there are nodes. It therefore includes the cost of loading the node
 list, which the median of short samples would hide. Consul keeps no state between these queries.
+
+Each node has about 35 instances; Consul's lookups are cheaper with fewer. Consul has no replicas, so the replica row compares with its
+servers' CPU time for queries through a client agent.
 """
 
 import asyncio

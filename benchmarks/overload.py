@@ -1,4 +1,4 @@
-"""Offers three times the write capacity to rostra and to Consul, and prints the table for docs/benchmarks/parts.md.
+"""Offers three times the write capacity to rostra and to Consul, and prints what became of the writes.
 
 Three servers get transactions through a client agent or a replica. The capacity is measured first. Then requests are sent at a fixed
 rate, whether or not earlier ones are answered, and each is timed from the moment at which it was due.

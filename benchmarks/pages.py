@@ -1,27 +1,25 @@
-"""The samples of the runs, and the pages that are made from them: all rows with plots, and the table of README.md."""
+"""The samples of the runs, and the tables that are made from them. The pages show a selection of the rows, and the samples have all."""
 
 import re
 import statistics
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
 import lock_holders_page
 import lost_leader_page
 import msgspec
-import plots
 import scale_page
 import spring_page
 from row_names import (
     CONTAINERS,
-    CPU_TIME,
     ETCD,
     FOOTPRINT,
     GRPC,
     GUARDED,
     LARGE,
-    LATENCY,
     LAYOUTS,
+    LONGEST_TURN,
     ONE_PROCESS,
     OPEN,
     PAIRED,
@@ -33,9 +31,10 @@ from row_names import (
 )
 from rows import CONSUL, Row
 
+from tests.interop.locks.scenes import Scene
+
 DIRECTORY: Final = "docs/benchmarks/"
 SAMPLES: Final = f"{DIRECTORY}samples.json"
-PLOTS: Final = {OPEN: "open.svg", GUARDED: "guarded.svg", GRPC: "grpc.svg", ETCD: "etcd.svg", LARGE: "large.svg"}
 MARKED: Final = re.compile(r"(<!-- benchmarks -->\n).*?(<!-- end of benchmarks -->)", re.DOTALL)
 MISSING: Final = "not measured"
 HEADLINES: Final = {
@@ -48,6 +47,40 @@ HEADLINES: Final = {
 """The rows of README.md: the name and the measure in the part ``LAYOUTS``, by title."""
 HEADLINE_LAYOUTS: Final = {ONE_PROCESS: "One process", CONTAINERS: "Five services"}
 """The columns of README.md: the title of each layout."""
+CLUSTER_HEADLINES: Final = {"KV reads": "KV reads, warm", "KV writes": "KV writes, warm"}
+"""The rows of README.md for three servers: the name in the part ``GUARDED``, by title."""
+SHOWN: Final = {
+    GUARDED: (
+        "first DNS query, server",
+        "DNS, hot service",
+        "first health read, server",
+        "KV read, server",
+        "KV read, via client, sequential",
+        "KV writes, warm",
+        "mixed workload, cold",
+        "mixed workload, warm",
+        "server: anonymous memory",
+        "client agent: anonymous memory",
+        "client agent: startup CPU time",
+    ),
+    OPEN: ("KV write, via client, sequential", "check failure until DNS update", "1,000 watchers: CPU time", "200 requests/s: p99 latency"),
+    GRPC: ("400 gRPC watchers: CPU time", "`UpdateTtl`, same status, via client"),
+    ETCD: ("gRPC KV reads: CPU time", "gRPC KV writes: CPU time", "400 gRPC KV watchers: CPU time"),
+    LARGE: ("startup CPU time", "memory after startup", "backup: elapsed time", "restore: elapsed time", LONGEST_TURN),
+}
+"""The rows of the benchmark page, by part."""
+SHOWN_FOR_LAYOUTS: Final = {
+    "`/v1/catalog/nodes`": RATE,
+    "`/v1/catalog/nodes`, beside 200 writes/s": RATE,
+    "`NAME.node.consul`": RATE,
+    "KV read": RATE,
+    "KV write": RATE,
+    "KV write, one connection": RATE,
+    "health, 1,000 new services, 3 reads each": RATE,
+    "CPU time": FOOTPRINT,
+    "anonymous memory": FOOTPRINT,
+}
+"""The rows of the part ``LAYOUTS``, with their measures."""
 
 
 class Part(msgspec.Struct):
@@ -77,15 +110,14 @@ def read(root: Path) -> Report:
 def files(report: Report, root: Path) -> dict[str, str]:
     """Returns the text of each published file by its path. Text outside of the markers is taken from the pages in ``root``."""
     made = {SAMPLES: re.sub(r'(?=\{"name":)', "\n", msgspec.json.encode(report).decode()) + "\n"}
-    made |= {DIRECTORY + file: plots.ratios(_heading(name), report[name].rows) for name, file in PLOTS.items()}
     patroni = lost_leader_page.read(root)
     texts = {
         "README.md": headlines(report),
         f"{DIRECTORY}README.md": results(report),
         lost_leader_page.PAGE: _patroni(patroni),
         scale_page.PAGE: _scale(scale_page.read(root)),
-        spring_page.PAGE: spring(spring_page.read(root)),
-        lock_holders_page.PAGE: lock_holders(lock_holders_page.read(root)),
+        spring_page.PAGE: _spring(spring_page.read(root)),
+        lock_holders_page.PAGE: lock_holders(lock_holders_page.read(root), lock_holders_page.SHOWN),
     }
     return made | {name: with_figures(root / name, text) for name, text in texts.items()}
 
@@ -99,117 +131,98 @@ def with_figures(page: Path, text: str) -> str:
 
 
 def _heading(part: str) -> str:
-    return part if part.startswith(("gRPC", "p99")) else part[0].upper() + part[1:]
+    return part if part.startswith("gRPC") else part[0].upper() + part[1:]
+
+
+def measured_with(runs: Iterable[Mapping[str, str]]) -> str:
+    """Returns a sentence with the versions and the machine of some runs. The samples have the rest of their environment."""
+    known = [about for about in runs if about]
+    rostra, python, machine = ("; ".join(dict.fromkeys(about[subject] for about in known)) for subject in ("rostra", "Python", "machine"))
+    return f"Measured with rostra {rostra}, on Python {python}. Machine: {machine}.\n" if known else ""
 
 
 def _patroni(found: lost_leader_page.Results) -> str:
-    trials = _table(("Leader failure", *lost_leader_page.CONTENDERS), lost_leader_page.lines(found))
-    return f"{trials}\nMeasured on {found.about['date']} with rostra {found.about['rostra']} and Consul {found.about['Consul']}.\n"
+    return f"{_table(('Leader failure', *lost_leader_page.CONTENDERS), lost_leader_page.lines(found))}\n{measured_with([found.about])}"
 
 
 def _scale(results: Sequence[scale_page.Result]) -> str:
-    """Returns a table for each load, with a column for each layout."""
-    if not results:
-        return f"These benchmarks were {MISSING}.\n"
-    texts = []
-    for load in dict.fromkeys(each.load for each in results):
-        runs = {each.layout: each for each in results if each.load == load}
-        columns = [runs.get(layout) for layout in scale_page.LAYOUTS]
-        names = dict.fromkeys(row.name for each in runs.values() for row in each.rows)
-        lines = [["result", *(each.verdict if each else MISSING for each in columns)]]
-        lines += [[name, *(_scale_cell(each, name) for each in columns)] for name in names]
-        texts.append(f"### {load}\n\n{_table(('Measurement', *map(_heading, scale_page.LAYOUTS)), lines)}")
-    subjects = ("machine", "Python", "rostra")
-    environment = [[name, "; ".join(dict.fromkeys(each.about[name] for each in results))] for name in subjects]
-    return "\n".join([*texts, "### Environment\n", _table(("Subject", "Value"), environment)])
+    """Returns a row for each run."""
+    lines = [
+        [
+            each.load,
+            each.layout,
+            each.verdict,
+            *(_figure(each.samples(name), unit) or MISSING for name, unit in scale_page.COLUMNS.values()),
+        ]
+        for each in sorted(results, key=lambda each: (each.load, scale_page.LAYOUTS.index(each.layout)))
+    ]
+    return f"{_table(('Load', 'Layout', 'Result', *scale_page.COLUMNS), lines)}\n{measured_with(each.about for each in results)}"
 
 
-def _scale_cell(result: scale_page.Result | None, name: str) -> str:
-    row = next((row for row in result.rows if row.name == name), None) if result else None
-    return _figure(row.ours, row.unit).strip() if row else MISSING
+def spring(found: spring_page.Results, measure: str) -> str:
+    return _table((measure, *spring_page.SCENES), spring_page.lines(found, measure))
 
 
-def spring(found: spring_page.Results) -> str:
-    """Returns a table for each measure of ``spring_failures.py``, followed by the environment."""
-    heads = ("Spring Cloud Consul, system, layout", *spring_page.SCENES)
-    tables = [f"### {measure}\n\n{_table(heads, spring_page.lines(found, measure))}" for measure in spring_page.MEASURES]
-    return "\n".join([*tables, "### Environment\n", _table(("Subject", "Value"), list(found.about.items()))])
+def _spring(found: spring_page.Results) -> str:
+    """Returns the failed calls with the newest version."""
+    trials = [trial for trial in found.trials if trial.contender.version == spring_page.VERSIONS[0]]
+    return f"{spring(spring_page.Results(found.about, trials), spring_page.FAILED_CALLS)}\n{measured_with([found.about])}"
 
 
-def lock_holders(found: lock_holders_page.Results) -> str:
-    """Returns the tables of ``lock_holders.py``, followed by the environment."""
-    tables = [f"### {title}\n\n{_table(heads, rows)}" for title, (heads, *rows) in lock_holders_page.tables(found).items()]
-    return "\n".join([*tables, "### Environment\n", _table(("Subject", "Value"), list(found.about.items()))])
+def lock_holders(found: lock_holders_page.Results, scenes: Sequence[Scene]) -> str:
+    tables = [f"### {title}\n\n{_table(heads, rows)}" for title, (heads, *rows) in lock_holders_page.tables(found, scenes).items()]
+    return "\n".join([*tables, measured_with([found.about])])
 
 
 def results(report: Report) -> str:
-    """Returns the rows and failures, followed by the environment."""
+    """Returns the selected rows and all failures of each part."""
     texts = []
-    for name, part in report.items():
+    for name in (LAYOUTS, *SHOWN):
+        part = report[name]
         texts.append(f"## {_heading(name)}\n")
         texts += [f"**Failed: {what}** ({error}).\n" for what, error in part.problems.items()]
         if not part.rows:
             texts.append(f"This part was {MISSING}.\n")
-        elif name == LAYOUTS:
-            texts += _layout_tables(part)
         else:
-            texts += [f"![Ratios: {name}]({PLOTS[name]})\n", _row_table(name, part)]
-    return "\n".join(filter(None, [*texts, "## Environment\n", _environment(report)]))
+            texts.append(_layout_table(part) if name == LAYOUTS else _row_table(part, SHOWN[name]))
+    return "\n".join([*texts, measured_with(part.about for part in report.values())])
 
 
-def _row_table(name: str, part: Part) -> str:
-    """The column is named after the usual baseline. A row with another one names it. Single endpoints and methods that have no baseline
-    appear only in the samples."""
-    baseline = statistics.mode(row.peer for row in part.rows)
-    shown = [row for row in part.rows if row.peers or not re.fullmatch("`[^`]+`", row.name)]
-    heads = ["Benchmark", "rostra", baseline, "Ratio", "Samples", *(["Longest stall"] if name == LARGE else [])]
-    return _table(heads, [cells(row, name_baseline=row.peer != baseline) for row in shown])
+def _row_table(part: Part, names: Sequence[str]) -> str:
+    heads = ["Benchmark", "rostra", statistics.mode(row.peer for row in part.rows), "Ratio"]
+    return _table(heads, [cells(row) if (row := part.find(name)) else [name, MISSING] for name in names])
 
 
-def _environment(report: Report) -> str:
-    """Returns one table for all parts. A value that differs between them names its parts."""
-    parts_by_value: dict[str, dict[str, list[str]]] = {}
-    for word, name in PARTS.items():
-        for subject, value in report[name].about.items():
-            parts_by_value.setdefault(subject, {}).setdefault(value, []).append(f"`{word}`")
-    lines = []
-    for subject, values in parts_by_value.items():
-        labelled = [value if len(values) == 1 else f"{', '.join(words)}: {value}" for value, words in values.items()]
-        lines.append([subject, "; ".join(labelled)])
-    return _table(("Subject", "Value, by part"), lines)
-
-
-def _layout_tables(part: Part) -> list[str]:
-    """Returns one table for each measure, with a column for each layout."""
+def _layout_table(part: Part) -> str:
     layouts = (ONE_PROCESS, PAIRED, SEPARATE, CONTAINERS, REPLICA)
-    texts = ["Each cell shows the median, followed by its ratio to Consul.\n"]
-    for measure in (RATE, CPU_TIME, LATENCY, FOOTPRINT):
-        units = {row.name.split(": ")[1]: row.unit for row in part.rows if row.name.endswith(f": {measure} vs. {CONSUL}")}
-        lines = [[f"{name} ({unit})", *(_layout_cell(part, layout, name, measure) for layout in layouts)] for name, unit in units.items()]
-        texts.append(_table([_heading(each) for each in (measure, *layouts)], lines))
-    return texts
+    lines = [
+        [f"{measure}: {name}" if measure == FOOTPRINT else name, *(_layout_cell(part, layout, name, measure) for layout in layouts)]
+        for name, measure in SHOWN_FOR_LAYOUTS.items()
+    ]
+    return _table(["Benchmark", *map(_heading, layouts)], lines)
 
 
 def _layout_cell(part: Part, layout: str, name: str, measure: str) -> str:
-    consul = part.find(layout_row(layout, name, measure))
-    if consul is None:
+    """Returns the ratio of the rates, or the idle usage with its ratio."""
+    row = part.find(layout_row(layout, name, measure))
+    if row is None:
         return MISSING
-    return f"{_number(consul.value)} ({_median_ratio(consul)})"
+    return _median_ratio(row) if measure == RATE else f"{_figure(row.ours, row.unit)} ({_median_ratio(row)})"
 
 
-def cells(row: Row, *, name_baseline: bool = False) -> list[str]:
+def cells(row: Row) -> list[str]:
     turn = "" if row.turn_ms is None else f"{_number(row.turn_ms)} ms"
-    baseline = (f"{row.peer}: " if name_baseline and row.peers else "") + _figure(row.peers, row.unit)
-    return [row.name, _figure(row.ours, row.unit), baseline, _ratio(row), str(len(row.ours)), turn]
+    return [row.name, _figure(row.ours, row.unit), _figure(row.peers, row.unit), _ratio(row), str(len(row.ours)), turn]
 
 
 def headlines(report: Report) -> str:
     """Returns the table of README.md."""
     lines = [
-        [title, *(_comparison(report[LAYOUTS].find(layout_row(layout, name, measure))) for layout in HEADLINE_LAYOUTS)]
+        [title, "1", *(_comparison(report[LAYOUTS].find(layout_row(layout, name, measure))) for layout in HEADLINE_LAYOUTS)]
         for title, (name, measure) in HEADLINES.items()
     ]
-    return _table(("Benchmark", *HEADLINE_LAYOUTS.values()), lines)
+    lines += [[title, "3, with TLS and ACLs", _comparison(report[GUARDED].find(name))] for title, name in CLUSTER_HEADLINES.items()]
+    return _table(("Benchmark", "Servers", *HEADLINE_LAYOUTS.values()), lines)
 
 
 def _comparison(row: Row | None) -> str:
@@ -241,7 +254,7 @@ def _median_ratio(row: Row) -> str:
     if row.ratio is None:
         return MISSING
     text = _number(row.ratio, 2)
-    return f"**{text}**" if plots.advantage(row) < 1 else text
+    return f"**{text}**" if (row.ratio < 1 if row.more_is_better else row.ratio > 1) else text
 
 
 def _range(ends: Sequence[str]) -> str:

@@ -1,5 +1,7 @@
 """The stored results of ``many_agents.py`` and ``many_calls.py``, from which ``pages.py`` makes the tables."""
 
+import re
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
@@ -10,16 +12,25 @@ from rows import Row
 PAGE: Final = "docs/benchmarks/scale.md"
 SAMPLES: Final = "docs/benchmarks/scale.json"
 LAYOUTS: Final = (ONE_PROCESS, CONTAINERS)
+COLUMNS: Final = {
+    "Busiest server": (r"(steady|changes/s): busiest server", "%"),
+    "Largest server": (r"(steady|changes/s): largest server", "MB"),
+    "Served again after": (r"have reconnected|heartbeat confirmed|wake all watchers", "s"),
+}
+"""What the page shows of a run: a pattern for the name of a row, and its unit."""
 
 
 class Result(msgspec.Struct, frozen=True):
-    """One run. ``load`` is the heading of its table, and ``layout`` its column."""
+    """One run. ``load`` and ``layout`` name its row in the page."""
 
     load: str
     layout: str
     verdict: str
     about: dict[str, str]
     rows: list[Row]
+
+    def samples(self, pattern: str) -> Sequence[float]:
+        return next((row.ours for row in self.rows if re.search(pattern, row.name)), ())
 
 
 def read(root: Path) -> list[Result]:

@@ -1,6 +1,9 @@
 """What a bystander notices during a scale benchmark. At each of some agents, it holds a lock, keeps a TTL check passing, and polls DNS.
 
 It runs in its own process, so that the load generator does not delay it.
+
+It looks up its own instances and, except with agents, 100 instances of the load. A lock has a TTL of 15 s, and counts as lost if its
+session expires, or if no renewal succeeds for 15 s.
 """
 
 import asyncio

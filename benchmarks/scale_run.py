@@ -206,7 +206,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("-rostra", type=Path, metavar="FILE", help="the executable; default: the one beside this interpreter")
     parser.add_argument("-network", default="127.31.1", help="the first three bytes of the servers' addresses")
     parser.add_argument("-directory", type=Path, help="a new directory in which the servers' data and logs are kept")
-    parser.add_argument("-publish", action="store_true", help=f"replace this run's column in {scale_page.PAGE}")
+    parser.add_argument("-publish", action="store_true", help=f"replace this run's row in {scale_page.PAGE}")
     rows.add_option(parser)
 
 

@@ -1,6 +1,13 @@
 """How many calls between two Spring applications fail when an instance, the agent or the leader stops, with rostra and with Consul?
 
 The systems take turns, and only one is measured at a time. docs/benchmarks/spring.md has the method.
+
+Spring's defaults would hide the differences between the systems, so the applications change them:
+
+- Load balancer cache: Off. Every call queries the agent. With the default of 35 s, the result depends on when the cache expires.
+- Retries: Off. Every failure counts.
+- HTTP check interval: 1 s. The default of 10 s would dominate the recovery time.
+- Spring's health indicators for Consul and discovery: Off. They would make each instance's health depend on the agent and the leader.
 """
 
 import argparse
@@ -82,7 +89,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as directory:
         command = ours.command if options.editable else [str(report.install(Path(directory, "environment")))]
         results = page.Results(about, list(run(options, {page.OURS: command, page.CONSUL: consul.command}, Path(directory))))
-    print("", pages.spring(results), sep="\n")
+    print("", *(pages.spring(results, measure) for measure in page.MEASURES), sep="\n")
     if options.publish:
         (report.ROOT / page.SAMPLES).write_bytes(msgspec.json.encode(results).replace(b'{"contender"', b'\n{"contender"') + b"\n")
         report.write(pages.read(report.ROOT), report.ROOT)

@@ -48,8 +48,9 @@ class Results(msgspec.Struct):
     trials: list[Trial]
 
 
+FAILED_CALLS: Final = "Failed calls"
 MEASURES: Final[dict[str, Callable[[Trial], float]]] = {
-    "Failed calls": lambda trial: trial.failed_calls,
+    FAILED_CALLS: lambda trial: trial.failed_calls,
     "Seconds until the last failed call": lambda trial: trial.last_failure_s,
     "Seconds until discovery is correct": lambda trial: trial.discovery_s,
 }

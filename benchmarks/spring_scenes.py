@@ -1,4 +1,16 @@
-"""The faults of ``spring_failures.py``, and what is measured during each."""
+"""The faults of ``spring_failures.py``, and what is measured during each.
+
+A scene ends when calls and lookups have succeeded for 1.5 s. Times count from the fault. A separate client looks the service up 20 times
+a second. Discovery is correct once all further lookups list exactly the instances in service, and take at most 0.25 s.
+
+- Agent restarted: SIGTERM, and a new start as soon as the process has exited. A client agent leaves the cluster, and a replica first
+  serves for 5 s more
+- Agent killed: SIGKILL, and a new start immediately
+- Instance drained: Maintenance mode, and SIGTERM 0.5 s later
+- Instance stopped: SIGTERM alone, with Spring's graceful shutdown
+- Instance killed: SIGKILL. The rounds spread this moment evenly over the check interval, at the same offsets for both systems
+- Leader killed: SIGKILL. The server stays down until the scene ends
+"""
 
 import json
 import signal

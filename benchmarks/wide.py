@@ -50,6 +50,7 @@ from wide_measure import FLOOD, POLLED, Effort, Figures, Measured, Timer, measur
 from wide_report import Cell, Rest, Result, Run
 
 PAGE: Final = Path(__file__).parents[1] / "docs/benchmarks/wide.md"
+PUBLISHED_ROWS: Final = 5
 LAYOUTS: Final = {"one": ONE_PROCESS, "five": SEPARATE}
 CASES: Final[Sequence[Case]] = (*wide_http.CASES, *wide_dns.CASES, *wide_grpc.CASES, *wide_python.CASES, *wide_commands.CASES)
 KINDS: Final = tuple(dict.fromkeys(case.kind for case in CASES))
@@ -126,9 +127,8 @@ def measure_all(options: argparse.Namespace) -> Run:
 
 
 def publish(run: Run) -> None:
-    about = "".join(f"- {subject}: {value}\n" for subject, value in run.about.items())
-    tables = {"Geometric means": wide_report.means(run), "Worst rows": wide_report.worst_rows(run, 10), "Environment": about}
-    PAGE.write_text(pages.with_figures(PAGE, wide_report.sections(tables)))
+    tables = {"Geometric means": wide_report.means(run), "Worst rows": wide_report.worst_rows(run, PUBLISHED_ROWS)}
+    PAGE.write_text(pages.with_figures(PAGE, f"{wide_report.sections(tables)}\n{pages.measured_with([run.about])}"))
 
 
 def parse_options() -> argparse.Namespace:

@@ -11,7 +11,6 @@ from contextlib import ExitStack, nullcontext
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
-from xml.etree import ElementTree
 
 import msgspec
 import pytest
@@ -37,12 +36,12 @@ def benchmarks() -> Iterator[Any]:
 
 @pytest.fixture
 def found(benchmarks: Any) -> Any:
-    """A report with the README's rows and two others. rostra is twice as good as Consul in each."""
+    """A report with the README's rows. rostra is twice as good as Consul in each."""
     pages, names = benchmarks.pages, benchmarks.row_names
     about = dict.fromkeys(("machine", "rostra", "Consul", "Python"), "of a test")
     report = {part: pages.Part(dict(about)) for part in names.PARTS.values()}
     rows = [(names.LAYOUTS, names.layout_row(layout, *row)) for row in pages.HEADLINES.values() for layout in pages.HEADLINE_LAYOUTS]
-    for part, name in [*rows, (names.OPEN, "DNS, 3,000 services, cold"), (names.OPEN, "DNS, 3,000 services, warm")]:
+    for part, name in [*rows, *((names.GUARDED, name) for name in pages.CLUSTER_HEADLINES.values())]:
         report[part].add(benchmarks.rows.Row(name=name, unit="requests/s", ours=[8000.0], peers=[4000.0]))
     return report
 
@@ -83,7 +82,14 @@ def test_the_readme_shows_each_layout_in_its_own_column(benchmarks, found):
     part = found[names.LAYOUTS]
     part.add(msgspec.structs.replace(part.find(names.layout_row(names.ONE_PROCESS, "KV read")), ours=[1000.0]))
     part.rows.remove(part.find(names.layout_row(names.CONTAINERS, "KV read")))
-    assert table(benchmarks, found)[2] == ["KV reads", "**0.25**", "not measured"]
+    assert table(benchmarks, found)[2] == ["KV reads", "1", "**0.25**", "not measured"]
+
+
+def test_the_readme_says_which_cluster_a_row_describes(benchmarks, found):
+    part = found[benchmarks.row_names.GUARDED]
+    part.add(msgspec.structs.replace(part.find("KV writes, warm"), ours=[2800.0]))
+    writes = [line[1:3] for line in table(benchmarks, found) if line[0] == "KV writes"]
+    assert writes == [["1", "2"], ["3, with TLS and ACLs", "**0.7**"]]
 
 
 def test_a_row_has_the_number_of_its_samples_and_a_range_if_they_differ(benchmarks: Any) -> None:
@@ -116,7 +122,7 @@ def test_the_longest_turn_is_that_of_all_rows(benchmarks: Any, found: Any, tmp_p
 
 
 def test_a_row_that_fails_is_named_and_the_others_are_saved(benchmarks: Any, found: Any, tmp_path: Path) -> None:
-    run, name = run_of(benchmarks, found, benchmarks.row_names.OPEN, tmp_path), "DNS, 3,000 services, warm"
+    run, name = run_of(benchmarks, found, benchmarks.row_names.GUARDED, tmp_path), "KV writes, warm"
     run.part.rows.remove(run.part.find(name))
     with run.attempt(name):
         raise TimeoutError
@@ -124,11 +130,9 @@ def test_a_row_that_fails_is_named_and_the_others_are_saved(benchmarks: Any, fou
     assert benchmarks.pages.read(tmp_path) == found
     page = (tmp_path / "docs/benchmarks/README.md").read_text()
     assert f"**Failed: {name}** (TimeoutError)." in page
-    assert f"| {name} |" not in page
+    assert f"| {name} | not measured |" in page
     assert "## Large data set\n\nThis part was not measured." in page
-    assert "| DNS, 3,000 services, cold | 8,000 requests/s | 4,000 requests/s | 2 | 1 |\n" in page
-    for name in re.findall(r"\]\((\w+\.svg)\)", page):
-        assert ElementTree.parse(tmp_path / "docs/benchmarks" / name).getroot().tag.endswith("svg")
+    assert run.part.find("KV reads, warm").ratio == 2
     written, before = ((root / "README.md").read_text() for root in (tmp_path, ROOT))
     assert benchmarks.pages.MARKED.sub("", written) == benchmarks.pages.MARKED.sub("", before)
 
@@ -147,7 +151,7 @@ def test_the_published_rows_are_those_that_a_run_measures(benchmarks):
         assert set(measured) >= {*names.GUARDED_ROWS, *(case.name for case in benchmarks.fleet.CASES)}
         assert list(filter(run.is_chosen, measured)) == [row.name for row in run.part.rows]
     assert all(map(report[names.LARGE].find, names.FAILURE_COUNTS))
-    assert "not measured" not in benchmarks.pages.headlines(report)
+    assert "not measured" not in benchmarks.pages.headlines(report) + benchmarks.pages.results(report)
 
 
 def test_cold_rows_ask_for_no_name_twice_and_for_none_that_was_asked_before(benchmarks: Any) -> None:
@@ -214,7 +218,7 @@ def test_two_holders_are_bold_and_a_missing_scene_is_not_shown_as_safe(benchmark
     late = Contest(Place.CLIENT, Kind.GO_LOCK, [Term(-5)], [Term(21.2)])
     in_time = Contest(Place.CLIENT, Kind.GO_LOCK_RETRIES, [Term(-5, 13.8)], [Term(21.2)])
     results = page.Results({}, [page.Trial(page.OURS, Scene(Fault.PARTITIONED, Place.CLIENT), [late, in_time])])
-    failures, harmless = page.tables(results).values()
+    failures, harmless = page.tables(results, page.SCENES).values()
     assert failures[1][:4] == ["Client partitioned", "rostra", "**never / 21**", "14 / 21"]
     assert failures[2] == ["", "Consul", "not measured"]
     assert {row[2] for row in harmless[1:]} == {"not measured"}
@@ -234,14 +238,12 @@ def test_the_readme_gives_each_result_with_its_range(benchmarks, found, ours, un
     name = benchmarks.row_names.layout_row(benchmarks.row_names.ONE_PROCESS, "KV read")
     row = benchmarks.rows.Row(name=name, unit=unit, ours=ours, peers=[100] * len(ours), more_is_better=unit == "requests/s")
     found[benchmarks.row_names.LAYOUTS].add(row)
-    assert table(benchmarks, found)[2][1] == shown
+    assert table(benchmarks, found)[2][2] == shown
 
 
-def test_the_environment_names_the_parts_only_where_they_differ(benchmarks, found):
+def test_the_page_names_each_version_that_was_measured(benchmarks, found):
     found[benchmarks.row_names.LARGE].about["rostra"] = "older"
-    page = benchmarks.pages.results(found)
-    assert page.count("| machine | of a test |") == 1
-    assert "| rostra | `open`, `guarded`, `grpc`, `layouts`, `etcd`: of a test; `large`: older |" in page
+    assert "Measured with rostra of a test; older, on Python of a test. Machine: of a test." in benchmarks.pages.results(found)
 
 
 def test_a_lone_write_is_no_series(benchmarks):
@@ -317,17 +319,12 @@ def test_latency_at_a_fixed_rate_includes_the_wait_for_a_connection(benchmarks, 
     assert delays.percentile(range(1, 201), 0.99) == 198
 
 
-def test_each_row_is_labelled_by_its_own_baseline(benchmarks):
-    pages, names = benchmarks.pages, benchmarks.row_names
-    report = {name: pages.Part() for name in names.PARTS.values()}
-    for part, name, baseline, ours in [
-        (names.GRPC, "cached watchers", "Consul, `?cached`", 1),
-        (names.GRPC, "many watchers", "one watcher", 3),
-        (names.ETCD, "gRPC KV writes: CPU time", "etcd", 4),
-    ]:
-        report[part].add(benchmarks.rows.Row(name=name, unit="ms", ours=[ours], peers=[2], peer=baseline, more_is_better=False))
-    assert "| many watchers | 3 ms | one watcher: 2 ms |" in pages.results(report)
-    assert "| Benchmark | rostra | etcd |" in pages.results(report)
+def test_each_shown_row_has_the_baseline_that_its_column_names(benchmarks):
+    pages = benchmarks.pages
+    report = pages.read(ROOT)
+    for part, names in pages.SHOWN.items():
+        (baseline,) = {row.peer for row in map(report[part].find, names) if row.peers}
+        assert f"| Benchmark | rostra | {baseline} | Ratio |\n| --- | --- | --- | --- |\n| {names[0]} |" in pages.results(report)
 
 
 @pytest.mark.parametrize("is_lost", [False, True])
@@ -372,5 +369,5 @@ def test_leftover_work_is_not_mistaken_for_idle_usage(benchmarks, monkeypatch):
 
 def test_a_layout_shows_its_ratio_to_consul(benchmarks, found):
     names, layouts = benchmarks.row_names, benchmarks.report.layouts
-    found[names.LAYOUTS].add(layouts._row(names.SEPARATE, "health", names.LATENCY, "ms", [[2], [1]]))
-    assert "| health (ms) | not measured | not measured | 2 (**2**) | not measured |" in benchmarks.pages.results(found)
+    found[names.LAYOUTS].add(layouts._row(names.SEPARATE, "CPU time", names.FOOTPRINT, "ms/s", [[2], [1]]))
+    assert "| idle: CPU time | not measured | not measured | 2 ms/s (**2**) | not measured |" in benchmarks.pages.results(found)
