@@ -185,7 +185,7 @@ _OPERATOR: Final = (
     write('PUT /v1/operator/autopilot/configuration {"MaxTrailingLogs":250,"LastContactThreshold":"200ms"}', admin=True),
     row("GET /v1/operator/autopilot/health", admin=True),
     ours("GET /v1/operator/autopilot/state", admin=True),
-    row("GET /v1/operator/keyring", admin=True),
+    row("GET /v1/operator/keyring", admin=True, is_single=True),  # Consul fails if two of these overlap
     row('POST /v1/operator/keyring {"Key":"$gossip_key"}', admin=True),
     row('PUT /v1/operator/keyring {"Key":"$gossip_key"}', admin=True),
     row(f'DELETE /v1/operator/keyring {{"Key":"{"A" * 43}="}}', admin=True),
