@@ -9,7 +9,8 @@ whenever it cannot be trusted, the reader gets None and calls the owner over gRP
 A frequent change is counted only for its *subjects*, such as the ID of a service, so that it does not affect the readers of other subjects.
 
 The shared page is an anonymous file, so a stalled disk cannot block its owner. Readers get it from a unix socket that is named after the
-owner's process, together with a pipe that closes when the owner exits.
+owner's process, together with a pipe that closes when the owner exits. SELinux may block these sockets between containers; reads then work
+without hints.
 """
 
 import asyncio
