@@ -143,7 +143,7 @@ def test_servers_that_start_anew_from_their_first_secrets_get_their_clients_back
 
 
 def test_a_cluster_by_hand_moves_in_while_another_server_than_the_first_leads(tmp_path: Path) -> None:
-    """The steps of secure-existing-cluster.md, for an old cluster without access control and then with it."""
+    """The steps of "Secure an existing cluster" in cluster.md, for an old cluster without access control and then with it."""
     with site_in(tmp_path) as site:
         old = site.machine("old").start("-server", "-bootstrap")
         eventually(lambda: old.api.put("/v1/kv/motto", "hello").is_success, SOON_S)
