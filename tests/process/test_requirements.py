@@ -54,7 +54,7 @@ for module in pkgutil.walk_packages(rostra.__path__, "rostra."):
 
 @pytest.fixture(autouse=True)
 def oldest_macos(monkeypatch):
-    monkeypatch.setenv("MACOSX_DEPLOYMENT_TARGET", "15.0")  # docs/reference/macos.md
+    monkeypatch.setenv("MACOSX_DEPLOYMENT_TARGET", "15.0")  # docs/guides/operate/installation.md
 
 
 def run(*command: str | Path, text: str = "") -> subprocess.CompletedProcess[str]:

@@ -1,4 +1,4 @@
-"""Hides the differences between Linux and macOS (docs/reference/macos.md). Client commands also import this module on Windows."""
+"""Hides the differences between Linux and macOS. Client commands also import this module on Windows."""
 
 import contextlib
 import errno
