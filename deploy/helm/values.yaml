@@ -28,6 +28,8 @@ servers:
   leaveOnScaleDown: null  # true or false. null: true in a new installation, and unchanged in an upgrade
   secret: rostra-servers
   certificateNames: []  # with security: init, DNS names for server certificates, in addition to the Service names
+  # A server needs gossip, consensus and the catalog, and their number equals that of the servers. Separate pods would add no capacity, and
+  # one node failure could affect several servers. With one pod each, the disruption budget and rolling updates count whole servers.
   roles: false  # six containers in each pod, one for each role
   plainHTTP: false  # serve HTTP and gRPC without TLS to other pods, in addition to HTTPS
   hostNetwork: false  # use the machines' addresses, for agents that have no route to pods
