@@ -1,4 +1,4 @@
-"""Coverage-guided fuzzing of everything that takes bytes from the gossip network, with atheris (see docs/contributing/tests.md).
+"""Coverage-guided fuzzing of everything that takes bytes from the gossip network, with atheris (see tests/README.md).
 
 ``gossip_fuzz.py DIRECTORY [-max_total_time=60 …]``: the corpus is kept in the directory, and begun with what real peers sent. Further
 options are libFuzzer's. An input that breaks something is left in a file, which is an option too: it is then run alone.

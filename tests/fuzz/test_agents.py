@@ -1,6 +1,6 @@
 """Whole agents under changed real traffic, on every port: they run and answer afterwards, without a traceback, in bounded memory.
 
-A short run of one seed; docs/contributing/tests.md has the longer ones.
+A short run of one seed; tests/README.md#malformed-traffic has the longer ones.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""No connection stays silent for as long as a firewall may remember it (docs/design/connecting.md#idle-connections).
+"""No connection stays silent for as long as a firewall may remember it (docs/design/channels.md#idle-connections).
 
 One scene has every kind of connection. The kernel then reports when each last carried a packet, so a new kind is judged too.
 """

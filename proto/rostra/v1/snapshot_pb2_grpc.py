@@ -27,7 +27,7 @@ if _version_not_supported:
 
 class SnapshotServiceStub:
     """SnapshotService is served by catalogs. The file is a gzip archive in Consul's format or in rostra's own
-    (docs/design/backup.md). Both have checksums.
+    (docs/design/catalog.md#backup). Both have checksums.
     """
 
     def __init__(self, channel):
@@ -50,7 +50,7 @@ class SnapshotServiceStub:
 
 class SnapshotServiceServicer:
     """SnapshotService is served by catalogs. The file is a gzip archive in Consul's format or in rostra's own
-    (docs/design/backup.md). Both have checksums.
+    (docs/design/catalog.md#backup). Both have checksums.
     """
 
     def SaveSnapshot(self, request, context):
@@ -92,7 +92,7 @@ def add_SnapshotServiceServicer_to_server(servicer, server):
  # This class is part of an EXPERIMENTAL API.
 class SnapshotService:
     """SnapshotService is served by catalogs. The file is a gzip archive in Consul's format or in rostra's own
-    (docs/design/backup.md). Both have checksums.
+    (docs/design/catalog.md#backup). Both have checksums.
     """
 
     @staticmethod

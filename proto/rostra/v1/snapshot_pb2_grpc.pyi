@@ -28,7 +28,7 @@ GRPC_VERSION: str
 
 class SnapshotServiceStub:
     """SnapshotService is served by catalogs. The file is a gzip archive in Consul's format or in rostra's own
-    (docs/design/backup.md). Both have checksums.
+    (docs/design/catalog.md#backup). Both have checksums.
     """
 
     @_typing.overload
@@ -46,7 +46,7 @@ class SnapshotServiceStub:
 @_typing.type_check_only
 class SnapshotServiceAsyncStub(SnapshotServiceStub):
     """SnapshotService is served by catalogs. The file is a gzip archive in Consul's format or in rostra's own
-    (docs/design/backup.md). Both have checksums.
+    (docs/design/catalog.md#backup). Both have checksums.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
@@ -60,7 +60,7 @@ class SnapshotServiceAsyncStub(SnapshotServiceStub):
 
 class SnapshotServiceServicer(metaclass=_abc_1.ABCMeta):
     """SnapshotService is served by catalogs. The file is a gzip archive in Consul's format or in rostra's own
-    (docs/design/backup.md). Both have checksums.
+    (docs/design/catalog.md#backup). Both have checksums.
     """
 
     @_abc_1.abstractmethod

@@ -1,4 +1,4 @@
-"""Frees the annotations of rostra's functions in a server process (docs/design/processes.md#what-a-process-loads).
+"""Frees the annotations of rostra's functions in a server process.
 
 Python keeps a second function, with its own code, for each annotated one. The services never read it. It is freed as soon as its module is
 loaded, so that the next module reuses the memory.

@@ -1,7 +1,7 @@
 """The shared slow timer of a process, and its periodic chores: measuring event loop lag, collecting garbage, checking the file limit.
 
 Waking up costs an idle process more than the work that follows. All code that only needs to poll occasionally therefore awaits
-``next_round``, and so runs in the same iteration of the event loop (docs/design/processes.md#housekeeping).
+``next_round``, and so runs in the same iteration of the event loop.
 """
 
 import asyncio

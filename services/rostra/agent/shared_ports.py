@@ -1,8 +1,11 @@
-"""Lets several processes of one role serve the same ports (docs/design/processes.md#replacing-a-process).
+"""Lets several processes of one role serve the same ports.
 
 A new process receives the listening sockets from a running one, over a unix socket in the data directory (``SCM_RIGHTS``, unix(7)). All
 processes thus share one accept queue and one datagram buffer, which survive when one of them exits. Only processes with access to the data
 directory can request the sockets; for all others, the port is simply in use.
+
+With ``SO_REUSEPORT``, each would have its own queue, which the kernel discards on close, and any process of the same user could bind the
+port. gRPC cannot adopt an existing socket, so port 8502 does use ``SO_REUSEPORT``.
 """
 
 import contextlib

@@ -1,4 +1,4 @@
-"""The agent tokens that were set through the API, and their file (docs/design/processes.md#agent-tokens).
+"""The agent tokens that were set through the API, and their file.
 
 The file has Consul's format, so that Consul and older releases can read it. They ignore the additional key ``rostra``, and drop it when
 they write the file. The result is a *plain* file.

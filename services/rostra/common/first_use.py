@@ -1,4 +1,4 @@
-"""Imports modules lazily, when a running agent first needs them (docs/design/processes.md#what-a-process-loads).
+"""Imports modules lazily, when a running agent first needs them.
 
 ``load`` imports them in a thread, because the event loop must not wait for a file. Await it before the first use of a ``lazy import``,
 unless that use is during the start or in a thread.

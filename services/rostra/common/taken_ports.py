@@ -1,5 +1,4 @@
-"""Handles a default port that another process was using when the agent started: the agent runs without it, and opens it once it is free
-(docs/design/configuration.md#ports-and-sockets).
+"""Handles a default port that another process was using when the agent started: the agent runs without it, and opens it once it is free.
 
 Until then the port is reported as a trouble, a persistent problem that ``rostra status`` shows.
 """

@@ -1,4 +1,5 @@
-"""Restricts the public gRPC port to be no more open than the HTTP API, unless it has its own address (docs/design/configuration.md).
+"""Restricts the public gRPC port to be no more open than the HTTP API, unless it has its own address
+(docs/design/channels.md#the-default-grpc-port).
 
 Consul's gRPC port serves Envoy, but not the whole API. So a file that was written for Consul restricts only HTTP.
 

@@ -1,5 +1,5 @@
 """TCP keepalive for idle connections, so that firewalls keep their state and dead connections are closed
-(docs/design/connecting.md#idle-connections)."""
+(docs/design/channels.md#idle-connections)."""
 
 import socket
 from contextlib import suppress

@@ -1,5 +1,9 @@
 """Opens a TCP connection to a host name with asyncio, by trying its addresses in parallel (Happy Eyeballs, RFC 8305). The caller sets the
-timeout."""
+timeout.
+
+asyncio's ``happy_eyeballs_delay`` is insufficient: it cannot filter addresses, which external checks require, and uvloop does not support
+it. The result is not cached, so every connection waits 0.3 s for each unresponsive address that it tries first.
+"""
 
 import asyncio
 import socket

@@ -2,6 +2,8 @@
 
 Files are replaced as a whole and atomically. An unreadable peers file is treated as missing, with a warning. An unreadable keyring is an
 error, because without it this member would send unencrypted packets or could not communicate.
+
+The time of the last query is stored too. Otherwise a replayed query could change the keyring of a restarted member.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""Logs and reports that the catalog refuses this node, because another machine has its name or ID (docs/design/local.md#a-refused-node).
+"""Logs and reports that the catalog refuses this node, because another machine has its name or ID.
 
 A refusal that persists becomes a *trouble*: a problem that ``rostra status`` shows.
 """

@@ -1,8 +1,9 @@
-"""Enables or disables maintenance mode on this node when that was requested through another agent
-(docs/design/local.md#remote-maintenance-mode).
+"""Enables or disables maintenance mode on this node when that was requested through another agent.
 
 The leader holds such a request (an *order*), and announces it by gossip. The announcement is not trusted, because any member can send it.
 So this node fetches the order from the servers, which have authorized the caller.
+
+An unfetched request is discarded, so it never takes effect later. A failed node therefore cannot be put into maintenance in advance.
 """
 
 import asyncio

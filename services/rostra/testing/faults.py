@@ -8,6 +8,8 @@ The agent reads commands from standard input, which is a socket. Each is one JSO
 ``{"datagrams": […], "connections": […]}`` lists the endpoints, each as ``[host, port]``, to which datagrams and connections are blocked.
 
 Only this module changes how an agent runs; the product has no switch for it that could be set by mistake.
+
+Partitions do not affect the connections of the application under test. Certificates and gRPC deadlines use the system clock.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""The hub that reads from a linked cluster (docs/design/links.md#routing-views-and-failover).
+"""The hub that reads from a linked cluster.
 
 A *link* gives this cluster read-only access to another, independent cluster: the *provider*. This cluster decides whether a token may use
 the link. The link's policies at the provider decide what the token sees. The *down policy* says which permissions apply while no server

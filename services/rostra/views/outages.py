@@ -1,5 +1,5 @@
 """The rule for outages: a read that is not stale fails once its process has gone one hold time without a leader's confirmation
-(docs/design/failover.md#outages).
+(docs/design/views.md#outages).
 
 Lock clients depend on it: they wait in a blocking read of their key, and take its failure as the loss of the lock. A new read fails by
 itself, because it waits for a confirmation. This module applies the rule to reads that already wait for a change. A hub and a catalog have

@@ -1,7 +1,7 @@
 """A cluster under load while everything that can go wrong does: what was acknowledged stays, what is read is true, and it heals.
 
 By default, one short run in each of six modes.
-docs/contributing/tests.md lists the variables ``ROSTRA_FAULTS_…`` for other runs.
+tests/README.md#faults lists the variables ``ROSTRA_FAULTS_…`` for other runs.
 """
 
 import asyncio

@@ -1,7 +1,10 @@
 """Finds the calls with which the event loop of an agent waits for a file or a pipe, between its start and its stop.
 
 Each forked agent reports them to the file in ``VARIABLE``, which the fixture ``no_file_calls`` sets. It sees Python's audit events and the
-functions in ``UNAUDITED``, not what a C library does. docs/design/stalls.md gives the reasons for what is excused.
+functions in ``UNAUDITED``, not what a C library does. To examine another process test, set that variable to an absolute path.
+
+Files in memory are excused because no disk is involved, and source lines because the executable is paged in from the same disk. A script
+starts on the loop, which must not run while the open file limit is lowered.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""Seeded orders of starts, joins, crashes and lost disks, under the assumptions of docs/design/bootstrap.md.
+"""Seeded orders of starts, joins, crashes and lost disks, under the assumptions of docs/design/consensus.md#assumptions.
 
 The bootstrapper, the promises and the servicer are real. Gossip, the network, the disks and the leader's addition of servers are models.
 """

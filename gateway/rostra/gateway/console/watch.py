@@ -5,6 +5,8 @@ stream is one of its *readers*. One reader sends a blocking query to the servers
 same for one reader as for many, and nothing runs without readers.
 
 Events are not queued. A reader that missed one, because its client reads slowly, gets the whole list next.
+
+The page does not use ``EventSource``, which could resume a stream but cannot send a token header.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""The gateway's gRPC port: the public methods of all services (docs/design/listeners.md).
+"""The gateway's gRPC port: the public methods of all services (docs/design/access-control.md#grpc-listeners).
 
 ``port``                builds the listener, and forwards calls to other processes; ``server_channel`` connects to any server
 ``home_channel``        connects to a server's own catalog, or to the server that it has fallen back to

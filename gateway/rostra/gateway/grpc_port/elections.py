@@ -1,4 +1,4 @@
-"""Serves ``Elect`` in the gateway, so that a candidate depends on no single server (docs/design/failover.md#leader-election).
+"""Serves ``Elect`` in the gateway, so that a candidate depends on no single server.
 
 The candidate does what the client of a lock over HTTP does: it renews its session through whichever server the views use, and watches its
 key in a view.

@@ -1,5 +1,5 @@
 """A gRPC channel from a server's gateway to its *home* catalog, the one on the same server. While the views have failed over to another
-server, it connects to that one instead (docs/design/failover.md#a-servers-own-services).
+server, it connects to that one instead (docs/design/views.md#a-servers-own-services).
 
 Unlike ``server_channel``, it leaves its calls running until the views have found another server. The calls then fail as if the
 connection had broken, so that a ``HeldChannel`` retries the reads.

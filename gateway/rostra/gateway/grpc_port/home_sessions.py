@@ -1,5 +1,5 @@
 """Keeps the default node of new sessions while a server's gateway has failed over from its own (*home*) catalog to another server
-(docs/design/failover.md#a-servers-own-services). ``Home`` tracks which catalog is in use."""
+(docs/design/views.md#a-servers-own-services). ``Home`` tracks which catalog is in use."""
 
 from typing import Any, Final
 

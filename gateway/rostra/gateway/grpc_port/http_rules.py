@@ -1,5 +1,5 @@
 """Applies the access rules of the HTTP API to the gRPC port, if the configuration does not mention that port
-(docs/design/configuration.md). Each call is checked as its *counterparts*, the equivalent HTTP requests, would be."""
+(docs/design/channels.md#the-default-grpc-port). Each call is checked as its *counterparts*, the equivalent HTTP requests, would be."""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterable

@@ -1,4 +1,4 @@
-"""Builds the gRPC port for clients (docs/design/listeners.md).
+"""Builds the gRPC port for clients (docs/design/access-control.md#grpc-listeners).
 
 The port offers the services of this process, and forwards calls for those in other processes. A *replica* is a gateway that belongs to no
 node. A server's gateway has a *home* catalog, that of its own server, from which its hub can fail over to another server.

@@ -1,4 +1,4 @@
-"""Counts the connections of each client address, and refuses those above its limits (docs/design/gateway.md#limits).
+"""Counts the connections of each client address, and refuses those above its limits.
 
 Each blocking query needs a connection, so connections that are used for watches have a separate limit. A connection's use is known only
 once it sends a request, so a new one is accepted as long as its address is within the sum of both limits.

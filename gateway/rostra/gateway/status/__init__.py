@@ -1,5 +1,8 @@
-"""Evaluates the status of a node and its cluster, for ``rostra status`` and the console (docs/design/gateway.md#the-status). A *verdict*
+"""Evaluates the status of a node and its cluster, for ``rostra status`` and the console. A *verdict*
 is one item of ``rostra status``: a state, a description, and advice. The endpoint that passes in the facts is ``console.status``.
+
+The gateway evaluates it, so that both report the same problems. There is no test write, which would cost one log entry per node and
+interval.
 
 ``verdicts``       turns the facts into verdicts
 ``backups``        the verdict on whether the newest backup could restore the cluster

@@ -1,8 +1,11 @@
-"""Implements Consul's ``auto_encrypt`` on a running node (docs/design/admission.md#auto_encrypt).
+"""Implements Consul's ``auto_encrypt`` on a running node.
 
 Each server has its own CA ("authority") for client certificates. A client requests and renews its certificate at a server's admission port.
 Every node also fetches the CA certificates of all servers. An *issuer* is a live server that issues certificates; gossip announces its
 *admission port*, which serves these requests, and the short fingerprint of its CA.
+
+The servers have certificates from the operator's CA, but not its signing key. Their own CAs do not survive the replacement of all servers,
+so applications must refresh their CA list.
 """
 
 import asyncio

@@ -1,8 +1,11 @@
-"""Redeems an invitation to link this cluster to another one, the *provider*, at its admission port (docs/design/links.md).
+"""Redeems an invitation to link this cluster to another one, the *provider*, at its admission port
+(docs/design/admission.md#links-between-secure-clusters).
 
 A link lets this cluster read the provider's catalog. The result is a ``ClusterLink`` record with the link's private key, the provider's CA
 certificates ("authorities") and its admission ports ("issuers"). Its ``member`` is the name under which the provider knows this cluster.
 Its ``hosts``, if any, replace those that the provider announces.
+
+The ``hosts`` replace no ports, so NAT must preserve the port numbers.
 """
 
 import re

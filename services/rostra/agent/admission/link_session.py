@@ -1,4 +1,4 @@
-"""Renews the certificate of a link, and opens gRPC channels with it (docs/design/links.md).
+"""Renews the certificate of a link, and opens gRPC channels with it (docs/design/admission.md#links-between-secure-clusters).
 
 A link lets this cluster read another one, the *provider*. A *report* is a signed request to the provider's admission port, which returns a
 new certificate, the provider's CAs ("authorities") and the addresses of its admission ports ("issuers") and server ports. These responses

@@ -1,7 +1,9 @@
-"""Redirects admission requests to the host that runs a split server's catalog (docs/design/processes.md#finding-admission).
+"""Redirects admission requests to the host that runs a split server's catalog.
 
 A split server runs its roles on several hosts, and only the catalog's host can admit nodes. Callers may know only one of the other hosts,
 so ``Referral`` listens on the admission port there, and responds with the catalog's address.
+
+A proxy would hide the caller's address, which the catalog needs for certificates and rate limits.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Keeps a replica admitted: sends its reports and heartbeats to the servers' admission ports (docs/design/admission.md#replicas).
+"""Keeps a replica admitted: sends its reports and heartbeats to the servers' admission ports.
 
 A replica (an "edge") runs DNS or the gateway without gossip, so only these messages show that it is alive. A *report* renews its record in
 the replicated log and fetches its credentials. A *heartbeat* between reports is tracked only in the leader's memory.

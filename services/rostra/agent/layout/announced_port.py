@@ -1,4 +1,4 @@
-"""Checks that a server is reachable at the address that it announces (docs/design/processes.md#a-read-through-the-announced-port).
+"""Checks that a server is reachable at the address that it announces.
 
 The server periodically reads from its own catalog through that address, as another node would. A failure shows a wrong ``-advertise``,
 ``-bind`` or ``-catalog``. It matters most when consensus runs on another host than gossip, which announces the address.

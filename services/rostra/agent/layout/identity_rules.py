@@ -6,6 +6,9 @@ decision that ``identity`` carries out.
 A server's gossip process *pins* its cluster: it remembers the cluster ID. A *sole role* (consensus or local) may run only once per node, so
 a second process with it is *refused* until its predecessor stops. A server is *rebuilt* if it was set up again with a new cluster. A *node
 key* is a private key that all processes of one server share.
+
+A process stores the time of its last contact with gossip only when it stops or loses the connection. If it was killed, it uses the time of
+its last start instead, and may mistake a copy of the deployment that started since then for a rebuilt server.
 """
 
 import enum

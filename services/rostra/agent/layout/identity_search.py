@@ -1,4 +1,4 @@
-"""Finds the node that a starting process belongs to, if gossip runs elsewhere (docs/design/processes.md#a-start-without-gossip).
+"""Finds the node that a starting process belongs to, if gossip runs elsewhere.
 
 The process queries the gossip process for the node's *facts* (name, ID and cluster), and compares them with those stored by its last run.
 If gossip is down, it may start with the stored facts. If it runs a *sole role* (consensus or local, which a node may have only once), it

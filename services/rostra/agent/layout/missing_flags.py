@@ -1,4 +1,4 @@
-"""Detects that this process cannot reach another role of its node, and names the flag to set (docs/design/processes.md#a-missing-flag)."""
+"""Detects that this process cannot reach another role of its node, and names the flag to set."""
 
 import asyncio
 import logging

@@ -1,4 +1,5 @@
-"""Checks that this process can call the other roles of its server, if they run on other hosts (docs/design/fitness.md).
+"""Checks that this process can call the other roles of its server, if they run on other hosts
+(docs/design/consensus.md#servers-that-are-unfit-to-lead).
 
 The streams between roles are opened from one side only, so they do not prove that the other side can connect too.
 """

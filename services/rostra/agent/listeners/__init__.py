@@ -1,4 +1,5 @@
-"""The internal gRPC listeners of a process (docs/design/listeners.md). The port for clients is ``rostra.gateway.grpc_port``.
+"""The internal gRPC listeners of a process (docs/design/access-control.md#grpc-listeners). The port for clients is
+``rostra.gateway.grpc_port``.
 
 The *server port* (8300) serves other nodes. A *role listener* serves the other processes of the same node.
 

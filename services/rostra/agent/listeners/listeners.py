@@ -1,4 +1,4 @@
-"""Builds the internal gRPC listeners, and decides how each authenticates its callers (docs/design/listeners.md).
+"""Builds the internal gRPC listeners, and decides how each authenticates its callers (docs/design/access-control.md#grpc-listeners).
 
 The *server port* (8300) serves other nodes. *Role listeners* (unix sockets and ``-grpc-addr``) serve the node's other processes.
 ``rostra.common.listener.who_may_call`` lists the methods that each offers.

@@ -1,4 +1,4 @@
-"""Restricts the internal listeners of a secure cluster to its members (docs/design/listeners.md#members).
+"""Restricts the internal listeners of a secure cluster to its members.
 
 A certificate stays valid after its node is removed, so TLS alone is not enough. From each caller's certificate this module derives a
 *claim* (node name and public key), which a catalog must confirm. Claims are rechecked while calls are open, and the calls of a removed node

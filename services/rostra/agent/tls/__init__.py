@@ -1,4 +1,4 @@
-"""TLS for all listeners and for connections between agents (docs/design/tls.md).
+"""TLS for all listeners and for connections between agents (docs/design/access-control.md#tls).
 
 ``material``      reads and validates the files of one ``tls`` section
 ``certificates``  the current certificates of a process, with reload

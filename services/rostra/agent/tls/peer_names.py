@@ -1,4 +1,4 @@
-"""Determines from a caller's certificate whether it is a server, another agent, or a process of this node (docs/design/tls.md#callers)."""
+"""Determines from a caller's certificate whether it is a server, another agent, or a process of this node."""
 
 import re
 from collections.abc import Mapping, Sequence

@@ -1,4 +1,4 @@
-"""Lists the catalogs for a server's dns, gateway and local processes (docs/design/failover.md#a-servers-own-services).
+"""Lists the catalogs for a server's dns, gateway and local processes (docs/design/views.md#a-servers-own-services).
 
 They prefer the server's own catalog, the *home*, and fall back to the other servers of the same cluster while it is down.
 """

@@ -1,4 +1,4 @@
-"""Decides whether a replica is admitted, and which state is listed for it (docs/design/admission.md#replicas). No I/O.
+"""Decides whether a replica is admitted, and which state is listed for it. No I/O.
 
 A replica, or *edge*, is a DNS or gateway process without a node and without gossip. It shows that it is alive through *reports*, which are
 stored in the log, and *heartbeats*, which only the leader remembers.

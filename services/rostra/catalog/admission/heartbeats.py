@@ -1,4 +1,4 @@
-"""Tracks the heartbeats of replicas (DNS and gateway processes without a node) (docs/design/admission.md#replicas).
+"""Tracks the heartbeats of replicas (DNS and gateway processes without a node).
 
 Only the leader keeps them, in memory, so they cost no log entry. Followers forward them to the leader. A heartbeat says whether the replica
 is *disconnected*: it reaches an admission port, but no server port. A replica is *overdue* if the leader has had no heartbeat from it for

@@ -1,4 +1,4 @@
-"""Restricts the token of a link to reading nodes and services (docs/design/links.md#the-providers-record).
+"""Restricts the token of a link to reading nodes and services (docs/design/admission.md#the-providers-record).
 
 A link is another cluster that may read this one, and its *record* is a token. The type ``Link`` is unrelated: it refers to a policy.
 """

@@ -1,4 +1,4 @@
-"""Invites, admits, lists and revokes *links*: other clusters that may read this one (docs/design/links.md#the-providers-record).
+"""Invites, admits, lists and revokes *links*: other clusters that may read this one (docs/design/admission.md#the-providers-record).
 
 This cluster is the *provider*, and the other one the *reader*. A link is admitted like a node, and its *record* is a token with the
 invitation's policies. The type ``Link`` is unrelated: it refers to a policy. An invitation's *terms* are what it grants: the link's name,

@@ -1,4 +1,4 @@
-"""Restricts the policies on an admitted node's own token to rules about services (docs/design/admission.md#node-policies).
+"""Restricts the policies on an admitted node's own token to rules about services.
 
 That token is stored on the node's disk, so anyone who takes the machine gets its permissions.
 """

@@ -1,4 +1,4 @@
-"""Services, checks and sessions of applications that have no agent (docs/design/agentless.md).
+"""Services, checks and sessions of applications that have no agent (docs/design/local.md#applications-without-an-agent).
 
 Such an application talks to a gateway replica, a gateway without a node of its own. Its records are stored on a virtual node, a catalog
 node without an agent, and the leader does the agent's work for them.

@@ -1,8 +1,12 @@
-"""Detects that this cluster has started empty next to the backups of a lost cluster (docs/design/backup.md#a-lost-cluster). Pure.
+"""Detects that this cluster has started empty next to the backups of a lost cluster. Pure.
 
 Only file names are used, because a server cannot decrypt backups. Before a cluster saves its first backup to a destination that holds
 another cluster's backups, it writes a *note* there: a text file that marks it as having started empty. The note stays until a restore, or
 until the operator deletes it.
+
+Refusing to start is no alternative, because a restore needs a running cluster. Nor does the log show an empty start: agents and
+applications start writing within the first second. A new cluster reports another cluster in the same destination as lost, even if that
+cluster is still saving backups.
 """
 
 import re

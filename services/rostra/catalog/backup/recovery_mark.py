@@ -1,6 +1,6 @@
 """Computes the recovery mark: a digest of the credentials that a recovery from total loss must bring back.
 
-When the mark changes, the last scheduled backup is outdated (docs/design/backup.md#the-schedule).
+When the mark changes, the last scheduled backup is outdated (docs/design/catalog.md#the-schedule).
 """
 
 import hashlib

@@ -1,4 +1,4 @@
-"""Saves, verifies and deletes this server's scheduled backups (docs/design/backup.md#the-schedule).
+"""Saves, verifies and deletes this server's scheduled backups (docs/design/catalog.md#the-schedule).
 
 The file names are the only persistent state. Each contains the cluster, the server and the time. A restarted server can therefore determine
 when the next backup is due, and deletes only files that it wrote for this cluster. A name does not show which encryption key or cluster

@@ -1,7 +1,7 @@
 """Determines for autopilot whether each server is healthy, and since when, from the leader's view of Raft and gossip. Pure.
 
 A server is healthy only if both Raft and gossip show it as working, and it does not report itself as unfit to lead
-(docs/design/fitness.md). An unknown state counts as unhealthy.
+(docs/design/consensus.md#servers-that-are-unfit-to-lead). An unknown state counts as unhealthy.
 """
 
 from collections.abc import Mapping

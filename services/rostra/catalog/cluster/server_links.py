@@ -1,4 +1,5 @@
-"""Checks that a catalog running in its own process can reach the consensus role of each server (docs/design/fitness.md).
+"""Checks that a catalog running in its own process can reach the consensus role of each server
+(docs/design/consensus.md#servers-that-are-unfit-to-lead).
 
 Session renewals go directly to the leader's server port, so a working log does not prove that they arrive.
 """

@@ -21,7 +21,7 @@ MAX_STALL_S: Final = 5.0
 ESTABLISHED_S: Final = 60.0
 """How long a leader must serve. An agent may have cached the former address of a server for 30 s."""
 ESTABLISHED_S_PER_MEMBER: Final = 0.01
-"""The servers accept returning agents one at a time. In simulation, 5,000 agents need up to 36 s (docs/design/failover.md)."""
+"""The servers accept returning agents one at a time. In simulation, 5,000 agents need up to 36 s (``tests/simulation/fleet``)."""
 SILENCE_S: Final = 20.0
 """How long the leader's gossip and local role may both be absent. Gossip gives a local role the same time to restart."""
 SYNC_S: Final = 60.0

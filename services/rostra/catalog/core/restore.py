@@ -3,7 +3,7 @@ staging store, and the last one replaces the current store with it.
 
 This is part of the state machine, so it must be deterministic (see ``state``). ``moment`` is the index and time of the log entry.
 
-The rules (docs/design/backup.md):
+The rules (docs/design/catalog.md#backup):
 
 - The backup's indexes are not used, because they belong to another log or to the past, and indexes must never decrease. A record that
   exists here keeps its create index. Its modify index is that of the log entry that restores it.

@@ -1,4 +1,4 @@
-"""Implements MaintenanceService, which sets maintenance mode on any node or service (docs/design/local.md#remote-maintenance-mode).
+"""Implements MaintenanceService, which sets maintenance mode on any node or service.
 
 The leader authorizes the caller, and passes the request to the node's agent as an "order", without the caller's token. The agent fetches
 the order and reports the result through the same service.

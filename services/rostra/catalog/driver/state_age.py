@@ -1,4 +1,4 @@
-"""Measures the age of the state: the time since it was last known to have every committed entry (docs/design/failover.md). Pure.
+"""Measures the age of the state: the time since it was last known to have every committed entry. Pure.
 
 Raft heartbeats alone do not show that, because they continue while a disk is full or the catalog lags. Each periodic report from consensus
 therefore names the index that the leader had committed at the last contact. That contact counts only once the state has applied that index.

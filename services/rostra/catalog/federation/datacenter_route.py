@@ -1,4 +1,4 @@
-"""Chooses the server of another datacenter to which this catalog forwards requests (docs/design/failover.md#between-datacenters).
+"""Chooses the server of another datacenter to which this catalog forwards requests (docs/design/views.md#between-datacenters).
 
 A *route* keeps a Watch stream without topics open to that server. The server's heartbeats (``Contact`` reports) and the route's periodic
 read barriers show whether it is up to date, and ``Failover`` decides when to switch servers, as it does for a hub. All forwarded calls go

@@ -1,4 +1,4 @@
-"""The route along which requests are forwarded over a link (docs/design/links.md#routing-views-and-failover).
+"""The route along which requests are forwarded over a link.
 
 A link lets this cluster read another one, its provider, as if that were a datacenter with the link's name. ``LinkRoute`` extends
 ``DatacenterRoute``, which chooses the server. It translates between the link's name and the provider's own datacenter name, and fails fast

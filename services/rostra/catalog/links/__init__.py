@@ -1,4 +1,5 @@
-"""Links between secure clusters (docs/design/links.md). A link lets one cluster, the reader, read another, the provider.
+"""Links between secure clusters (docs/design/admission.md#links-between-secure-clusters). A link lets one cluster, the reader, read
+another, the provider.
 
 ``reader``        adds, removes and lists the links through which this cluster reads others
 ``outgoing``      keeps the certificate and state of each of these links

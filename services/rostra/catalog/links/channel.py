@@ -1,4 +1,5 @@
-"""The gRPC channel through which this cluster reads a linked cluster, the provider (docs/design/links.md).
+"""The gRPC channel through which this cluster reads a linked cluster, the provider
+(docs/design/admission.md#links-between-secure-clusters).
 
 It authorizes each call against this cluster's tokens, and strips what must not reach the provider: tokens, client addresses, traces and
 other metadata. An open call is aborted when one of its tokens gains or loses the permission to use the link, this cluster's connection to

@@ -1,4 +1,5 @@
-"""Keeps each outgoing link usable (docs/design/links.md). A link lets this cluster read another one, its provider.
+"""Keeps each outgoing link usable (docs/design/admission.md#links-between-secure-clusters). A link lets this cluster read another one, its
+provider.
 
 The links are stored in the log. Each server reports to each provider periodically, which renews its certificate, updates the provider's CAs
 and addresses, and detects a revocation (the state ``REFUSED``). A ``Dialler`` makes these calls to the provider's admission port.

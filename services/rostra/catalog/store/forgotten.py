@@ -1,8 +1,10 @@
-"""Upper bounds for the log indexes of old deletions that are no longer remembered individually (docs/design/keys.md).
+"""Upper bounds for the log indexes of old deletions that are no longer remembered individually.
 
 Each entry states that names with a prefix were last deleted at or before an index. When the table is full, the adjacent entries that are
 most alike are merged into their common prefix. Deletions under one prefix therefore do not raise the index of an unrelated prefix, and no
 index ever decreases.
+
+An index can advance without a change, such as under a merged prefix. This causes one spurious wakeup.
 """
 
 from collections import Counter

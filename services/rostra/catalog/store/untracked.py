@@ -1,7 +1,7 @@
 """Hides the store's dictionaries from the garbage collector.
 
 The collector tracks every dictionary, even one of strings, and a full collection blocks the event loop while it visits each of them and
-each of their values. The store has several for each record, so the pause would outlast a leader's lease (docs/design/catalog.md).
+each of their values. The store has several for each record, so the pause would outlast a leader's lease.
 """
 
 import ctypes

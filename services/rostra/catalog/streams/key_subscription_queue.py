@@ -1,4 +1,4 @@
-"""Queues the subscriptions to keys and sessions that arrive in batches (docs/design/views.md#fairness-between-topics).
+"""Queues the subscriptions to keys and sessions that arrive in batches.
 
 Thousands arrive together when agents fail over to this server. The queues of all streams are served in rotation, and share one time slice
 in each iteration of the event loop. Read barriers and service discovery therefore overtake them, on the same stream and on all others.

@@ -1,4 +1,4 @@
-"""Implements ``CheckMembers``, with which a TLS listener verifies that its clients are admitted nodes (docs/design/listeners.md#members).
+"""Implements ``CheckMembers``, with which a TLS listener verifies that its clients are admitted nodes.
 
 A *claim* is what a client's certificate states: that a public key belongs to a node, a server or a linked cluster. It is checked against
 the member records in the catalog's token table.

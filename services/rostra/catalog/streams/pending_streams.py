@@ -1,4 +1,4 @@
-"""The queue in which new Watch streams wait until the server accepts them with its Hello (docs/design/failover.md).
+"""The queue in which new Watch streams wait until the server accepts them with its Hello.
 
 When a server fails, all its agents connect to the other servers. Each new stream costs a few milliseconds on the event loop that also runs
 Raft, so streams are accepted one at a time, whenever the loop is idle. A busy server sends its Hello late, and agents that have an

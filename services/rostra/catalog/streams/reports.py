@@ -1,7 +1,6 @@
 """Schedules the *reports* on Watch streams: heartbeats (``Contact``) that say how fresh this server is. Pure.
 
-A stream gets one every second. An idle client gets them less often, and each report then says when the next one is due
-(docs/design/failover.md#idle-agents).
+A stream gets one every second. An idle client gets them less often, and each report then says when the next one is due.
 """
 
 from collections.abc import Callable

@@ -6,6 +6,9 @@ split before the change is published. Their watchers do not notice the split.
 
 A *feed* is an audience or the publisher of the whole topic. The feeds of a large topic are loaded in steps, one feed after the other. Each
 has an empty publisher until its entries are loaded.
+
+A removal is sent only for an entry that was shown to the visible set, because the removal of a hidden entry would reveal its name. A view
+from another server may hold an entry that this server has never shown, and then gets a snapshot instead of resuming.
 """
 
 import enum

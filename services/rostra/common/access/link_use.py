@@ -1,4 +1,4 @@
-"""The permissions that a token needs to read through a link to another cluster (docs/design/links.md)."""
+"""The permissions that a token needs to read through a link to another cluster (docs/design/admission.md#links-between-secure-clusters)."""
 
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource

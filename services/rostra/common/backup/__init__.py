@@ -1,5 +1,5 @@
-"""Reads and writes backups in two formats, Consul's and rostra's own (docs/design/backup.md). The catalog writes and reads them; the CLI
-reads them.
+"""Reads and writes backups in two formats, Consul's and rostra's own (docs/design/catalog.md#backup). The catalog writes and reads them;
+the CLI reads them.
 
 ``archive``            the tar archive around the state, in both formats
 ``records``            what a backup contains, and how a record that cannot be restored is reported

@@ -1,4 +1,4 @@
-"""Chooses the backup to restore when the operator names a directory or bucket instead of a file (docs/design/backup.md#the-newest-backup).
+"""Chooses the backup to restore when the operator names a directory or bucket instead of a file (docs/design/catalog.md#the-newest-backup).
 No I/O.
 
 The newest backup is chosen. If the choice is ambiguous, for example because backups of unrelated clusters are there, the operator must name

@@ -1,6 +1,9 @@
 """Encrypts ("seals") and decrypts backups as streams, with pyrage: in the age format with X25519 keys (https://age-encryption.org/v1).
 
 A *recipient* is the public half of a key, ``age1…``. The private half, ``AGE-SECRET-KEY-1…``, is a line in a key file.
+
+A scheduled backup has a second recipient: a key that the server generates for this file, uses to verify it, and never stores. Verification
+proves the content, but not that the operator's key opens it.
 """
 
 import base64

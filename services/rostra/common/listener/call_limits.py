@@ -1,4 +1,4 @@
-"""Limits the open calls of the gRPC port and the server port (docs/design/listeners.md#open-calls).
+"""Limits the open calls of the gRPC port and the server port.
 
 Each kind of call has its own limit, so that one kind cannot starve another. The limits apply where a call enters a node, whichever process
 serves it. The processes behind these ports, and the channels to them, have room for every call that the ports admit.

@@ -1,7 +1,7 @@
 """Logs the connections that the gRPC ports of this process refuse during the TLS handshake, with the peer and the reason.
 
 gRPC has no callback for them. Only its C core's trace of handshakes has them, which it writes to the C library's ``stderr``. This module
-points that variable to a socket, and reads the trace from there (docs/design/listeners.md#refused-handshakes). File descriptor 2, which
+points that variable to a socket, and reads the trace from there. File descriptor 2, which
 Python and child processes use, does not change.
 """
 

@@ -1,4 +1,4 @@
-"""The listeners on which a process serves gRPC methods, on TCP addresses or unix sockets (docs/design/listeners.md).
+"""The listeners on which a process serves gRPC methods, on TCP addresses or unix sockets (docs/design/access-control.md#grpc-listeners).
 
 Every listener also serves ``grpc.health.v1`` and reflection. A health check without a service name reports whether the process is alive.
 With the full name of a service, it reports whether that service's role is ready.

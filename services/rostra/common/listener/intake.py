@@ -1,5 +1,4 @@
-"""Limits how many requests a gRPC port reads concurrently from callers without a valid token, which bounds the memory that they can use
-(docs/design/listeners.md#request-intake).
+"""Limits how many requests a gRPC port reads concurrently from callers without a valid token, which bounds the memory that they can use.
 
 gRPC reveals the size of a message only after it has received all of it. Each such call therefore waits for a turn (one of a few slots, see
 ``intake_turns``) before it reads its request. Meanwhile, HTTP/2 flow control keeps the waiting requests at their clients.

@@ -1,5 +1,4 @@
-"""A fair queue that decides when a gRPC port may read a request from a caller without a valid token
-(docs/design/listeners.md#request-intake).
+"""A fair queue that decides when a gRPC port may read a request from a caller without a valid token.
 
 A call needs a turn, one of the port's few slots, to read its request. This bounds the memory that such callers can use. ``intake`` applies
 this to the calls.

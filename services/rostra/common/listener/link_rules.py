@@ -1,5 +1,5 @@
 """The allowlist of methods, topics and request fields that may cross a link, through which one cluster reads another's services. Both sides
-enforce it (docs/design/links.md).
+enforce it (docs/design/admission.md#links-between-secure-clusters).
 
 A request is copied, and every field that ``FIELDS`` does not allow is cleared. The table only lists protobuf field names. ``Hello`` is the
 first message of a stream, in which the sender identifies itself.

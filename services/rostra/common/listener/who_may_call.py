@@ -1,5 +1,6 @@
-"""The access table for gRPC. It has one row for each method: who may call it at each kind of listener (docs/design/listeners.md), which
-HTTP requests are equivalent, and how it counts for the rate limits. ``rostra.common.listener.gate`` enforces it.
+"""The access table for gRPC. It has one row for each method: who may call it at each kind of listener
+(docs/design/access-control.md#grpc-listeners), which HTTP requests are equivalent, and how it counts for the rate limits.
+``rostra.common.listener.gate`` enforces it.
 
 A listener does not offer a method that has no row, or has ``None`` in the listener's column: the call fails with UNIMPLEMENTED. The unix
 sockets of roles have no column. They offer every method, and are protected by their file mode.

@@ -1,5 +1,5 @@
 """Protects the cluster from write overload, by limiting how long the pending writes of a process's clients may take
-(docs/design/overload.md).
+(docs/design/gateway.md#write-overload).
 
 Only a window of writes is in progress at a time. This keeps all downstream queues short, for the sake of session renewals and health
 updates. Other writes wait here, where they can still be refused as not applied. A write is refused if the measured throughput predicts that

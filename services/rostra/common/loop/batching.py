@@ -1,5 +1,4 @@
-"""Delays a message to another process for a few event loop iterations, so that concurrent requests can be batched into it
-(docs/design/channels.md#gathering-requests)."""
+"""Delays a message to another process for a few event loop iterations, so that concurrent requests can be batched into it."""
 
 import asyncio
 from collections.abc import Callable

@@ -1,5 +1,9 @@
 """Key history, which keeps earlier versions of the keys below chosen prefixes: its records and its command, with their protobuf conversions
-and limits (docs/design/keys.md#history)."""
+and limits.
+
+History is disabled by default, because Vault and locks write constantly, and a deleted secret must not be retained. Each change stores the
+key's *previous* state, so enabling history copies no key.
+"""
 
 from typing import Final
 

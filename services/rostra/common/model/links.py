@@ -1,5 +1,5 @@
 """Links, through which one cluster (the reader) discovers the services of another (the provider). This module has the reader's record of a
-link, and the commands that change it (docs/design/links.md)."""
+link, and the commands that change it (docs/design/admission.md#links-between-secure-clusters)."""
 
 import enum
 import re

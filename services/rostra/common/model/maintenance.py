@@ -1,5 +1,4 @@
-"""Orders to enable or disable maintenance mode remotely, which the leader passes to the agent of a node
-(docs/design/local.md#remote-maintenance-mode)."""
+"""Orders to enable or disable maintenance mode remotely, which the leader passes to the agent of a node."""
 
 from hashlib import blake2b
 from typing import Final

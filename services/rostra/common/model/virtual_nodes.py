@@ -1,5 +1,5 @@
 """Virtual nodes hold the services, checks and sessions that clients create through a gateway replica, which has no agent and no node of its
-own (docs/design/agentless.md). No I/O.
+own (docs/design/local.md#applications-without-an-agent). No I/O.
 
 Each client IP address gets one virtual node, and there is one shared node without an address. A replica is a stateless process that
 connects directly to the servers. A *runner* is an agent that runs the active checks (such as HTTP and TCP) of nodes without an agent.

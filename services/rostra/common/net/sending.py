@@ -1,4 +1,4 @@
-"""Distinguishes a client that reads slowly from one that has stopped reading (docs/design/gateway.md#slow-clients).
+"""Distinguishes a client that reads slowly from one that has stopped reading.
 
 The transport's buffer size is not enough. The kernel buffers megabytes and accepts more only after a large part is sent, and a TLS
 transport does not report the bytes that it has passed to the transport below it.

@@ -1,5 +1,8 @@
-"""A gRPC channel to a role in another process that holds and retries calls while that process is being replaced
-(docs/design/processes.md#replacing-a-process)."""
+"""A gRPC channel to a role in another process that holds and retries calls while that process is being replaced.
+
+Reads are retried after any connection loss, and writes only if they have not started. Writes to the ``local`` role have no request IDs,
+because their results would have to be persisted and would help only after a crash.
+"""
 
 import asyncio
 import math

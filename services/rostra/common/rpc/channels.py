@@ -46,6 +46,7 @@ OPTIONS: Final = (
     # A connection without calls is closed, because etcd permits no pings on it. gRPC checks once per interval whether there
     # was a call, so it closes the connection within twice this time. The next call connects again.
     ("grpc.client_idle_timeout_ms", QUIET_S * 1000 // 2),
+    # Sizing the window with pings would triple an idle agent's packet rate. The fixed one allows 40 MB/s at a round trip of 100 ms.
     ("grpc.http2.bdp_probe", 0),
     ("grpc.http2.lookahead_bytes", WINDOW_BYTES),
     ("grpc.enable_http_proxy", 0),

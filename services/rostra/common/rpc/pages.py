@@ -1,8 +1,10 @@
 """Pagination for lists that may be larger than a gRPC message: the server's and the client's side of the fields ``paged``, ``after`` and
-``next`` (docs/design/listeners.md#long-lists).
+``next``.
 
 The size of a page is limited in bytes, since entries have very different sizes. The server keeps no state between pages: ``next`` holds the
 key of the last entry. So any server can continue a list, and each page reflects the time at which it was built.
+
+Pagination is opt-in, because an unaware client would mistake the first page for the full list.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, MutableSequence, Sequence

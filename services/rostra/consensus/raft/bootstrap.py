@@ -9,7 +9,7 @@
 4. The configuration is written only after all servers have promised it.
 
 So two halves of a fleet that find each other late cannot start two clusters that share a server. If a proposer dies half-way, the next one
-completes its proposal instead of contradicting it. docs/design/bootstrap.md states the assumptions.
+completes its proposal instead of contradicting it. docs/design/consensus.md#assumptions states the assumptions.
 
 ``common_level`` is the lowest *command level* (version of the command format) among the new members. A *joining dev agent* is a ``-dev``
 server that was started with join addresses.

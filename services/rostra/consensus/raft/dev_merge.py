@@ -1,4 +1,4 @@
-"""Merges clusters of dev agents that elected their leaders before they met (docs/design/bootstrap.md).
+"""Merges clusters of dev agents that elected their leaders before they met (docs/design/consensus.md#dev-agents).
 
 Two Raft logs cannot be combined. So a dev agent with join addresses restarts, which discards its in-memory data, and joins the preferred
 cluster. That is the cluster with a leader that has the oldest server; a server that is not a joining dev agent counts as oldest.

@@ -1,4 +1,5 @@
-"""Finds the connectivity faults that a server can detect only by comparing itself with the other servers (docs/design/fitness.md).
+"""Finds the connectivity faults that a server can detect only by comparing itself with the other servers
+(docs/design/consensus.md#servers-that-are-unfit-to-lead).
 
 Each server polls the others for the state of their *links*: whom their gossip and their catalog can reach. The pure function
 ``link_faults`` compares the results. The faults feed the stall detection in ``stalls``, which decides whether a server is fit to lead.

@@ -1,5 +1,5 @@
 """Detects when a server is stalled and therefore unfit to lead. Leadership transfer, autopilot and ``rostra status`` use the result
-(docs/design/fitness.md).
+(docs/design/consensus.md#servers-that-are-unfit-to-lead).
 
 The constants here list the kinds of stall, such as a log write that does not complete. The caller periodically passes the work that is
 pending, each kind with a *progress marker* that changes whenever that work advances. A kind is stalled once its marker has been unchanged

@@ -1,4 +1,5 @@
-"""Makes a leader that has stopped making progress hand over to a healthier server, with Raft or etcd (docs/design/fitness.md).
+"""Makes a leader that has stopped making progress hand over to a healthier server, with Raft or etcd
+(docs/design/consensus.md#servers-that-are-unfit-to-lead).
 
 A *stall* is work, such as a log write, that has not advanced for too long (usually ``STALL_S``). Every server monitors its own stalls, and
 reports a lasting one as the persistent problem (trouble) ``not_applying``. A stalled leader polls the status of the other voters. It hands

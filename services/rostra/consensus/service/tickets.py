@@ -1,4 +1,4 @@
-"""Tickets are secrets that prove that a caller is a server, where certificates cannot (docs/design/listeners.md#tickets).
+"""Tickets are secrets that prove that a caller is a server, where certificates cannot (docs/design/access-control.md#tickets).
 
 Trust rests on addresses: the process that responds at the known address of a server counts as that server. Each call to another server
 carries a ticket that is valid only for that receiver. To verify it, the receiver connects to the servers that it knows, requests the

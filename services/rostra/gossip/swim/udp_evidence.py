@@ -1,4 +1,4 @@
-"""Distinguishes blocked UDP from a slow machine, using the results of gossip probes (docs/design/gossip.md, "Faults of the network").
+"""Distinguishes blocked UDP from a slow machine, using the results of gossip probes.
 
 A probe is a UDP ping with a TCP ping as a fallback. Load only delays the UDP responses, whereas a firewall drops all of them.
 """

@@ -1,4 +1,4 @@
-"""Adds the Traefik services that a container shares with other containers (docs/design/local.md#traefiks-labels). Does no I/O.
+"""Adds the Traefik services that a container shares with other containers. Does no I/O.
 
 A container's name is *guessed* if it has no ``SERVICE_NAME``. If it also has no label for a Traefik service, it gets an *implied* service,
 which only its own Compose project shares. It also joins these further services, called *pools*:
@@ -6,6 +6,9 @@ which only its own Compose project shares. It also joins these further services,
 - one for each router that it has in common with a container of the same name, such as a replica from ``docker run`` or another project;
 - the one with its name in the catalog, which Traefik's own files may use, unless an unrelated container already uses that name. A *census*
   is a ``TraefikIndex``: an index of the Traefik settings of some containers. A ``Group`` holds the instances of one container.
+
+If a container on another machine uses a guessed name for its own service, the two share that service until the next reconciliation, or
+permanently if this agent's token cannot read the other container's service.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence

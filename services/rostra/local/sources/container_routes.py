@@ -1,5 +1,4 @@
-"""Translates a container's labels for Traefik's Docker provider into tags for its Consul catalog provider
-(docs/design/local.md#traefiks-labels). Does no I/O.
+"""Translates a container's labels for Traefik's Docker provider into tags for its Consul catalog provider. Does no I/O.
 
 Both providers fill in defaults for what the labels omit, but one does it for a container, and the other for each instance. So the tags omit
 nothing: each router names its service, and each instance names the services that it serves.

@@ -1,4 +1,4 @@
-"""Chooses the server that a hub uses (docs/design/failover.md).
+"""Chooses the server that a hub uses (docs/design/views.md#failover).
 
 ``upstreams``      the catalogs that a hub may connect to
 ``core``           decides which one is used, and when it is left; ``preference`` chooses one while all are healthy; pure

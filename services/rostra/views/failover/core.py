@@ -1,4 +1,5 @@
-"""Decides which server a hub uses, when it fails over, and how long it backs off (docs/design/failover.md). Has no clock and does no I/O.
+"""Decides which server a hub uses, when it fails over, and how long it backs off (docs/design/views.md#failover). Has no clock and does no
+I/O.
 
 The hub receives this process's catalog data over a stream from one server. The server sends regular *reports*: heartbeats that say how
 fresh its state is. The hub *suspects* a server that is silent (a report is overdue), behind (its reports show a fault) or late (a request

@@ -1,5 +1,5 @@
 """The failover rules for a dns, gateway or local role that runs as a separate process on a server
-(docs/design/failover.md#a-servers-own-services).
+(docs/design/views.md#a-servers-own-services).
 
 Such a process prefers its *home*, the catalog of the same server, and uses other servers only while home is faulty. This module overrides
 the rules in ``core``, and does no I/O.

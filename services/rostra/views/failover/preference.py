@@ -1,4 +1,4 @@
-"""Chooses the server that a hub prefers while all servers are healthy (docs/design/failover.md#voluntary-server-changes).
+"""Chooses the server that a hub prefers while all servers are healthy.
 
 Each process has one hub, which receives catalog data from one server. Each hub decides alone, and this module does no I/O. A few randomly
 chosen hubs prefer the leader, where reads and writes take one hop less. The others rank the servers by rendezvous hashing, so a new server

@@ -1,4 +1,4 @@
-"""Serves lookups of single nodes from the list of all nodes (docs/design/dns.md#node-names). Does no I/O.
+"""Serves lookups of single nodes from the list of all nodes. Does no I/O.
 
 Each lookup normally costs a request to the server, whose response is cached for outages. After many distinct names, it is cheaper to
 subscribe to the list. But a list that the hub has released is not served during an outage. So the list stays *pinned* (protected from

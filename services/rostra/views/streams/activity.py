@@ -1,7 +1,10 @@
-"""Tracks whether requests use a hub, or it is idle (docs/design/failover.md#idle-agents).
+"""Tracks whether requests use a hub, or it is idle.
 
 The hub keeps this process's copies of catalog data. An idle hub still receives every change. But it accepts less frequent heartbeats from
 its server, and replaces a lost server more slowly. The first request makes it active again immediately.
+
+The first stale read on an idle agent may use views and permissions from the time its server failed: up to 5 s old in a small cluster, or
+20 s in a large one.
 """
 
 import contextlib

@@ -140,7 +140,7 @@ class WriteDriver:
             await self._wait_for_larger_batch()
 
     async def _wait_for_larger_batch(self) -> None:
-        """Lets the next batch grow, because a batch costs as much as ten writes (docs/design/channels.md#gathering-requests)."""
+        """Lets the next batch grow, because a batch costs as much as ten writes."""
         if self._writes.should_wait:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(MAX_WAIT_S):

@@ -1,4 +1,4 @@
-"""What the verbs do with keys, with the texts of Consul 1.8.7 (docs/design/keys.md)."""
+"""What the verbs do with keys, with the texts of Consul 1.8.7 (docs/design/catalog.md#keys-and-sessions)."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Who waits for whom at a gRPC port (docs/design/listeners.md#request-intake)."""
+"""Who waits for whom at a gRPC port."""
 
 import asyncio
 

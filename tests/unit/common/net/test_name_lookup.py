@@ -1,4 +1,4 @@
-"""Lookups that hang (docs/design/connecting.md#name-resolution)."""
+"""Lookups that hang."""
 
 import asyncio
 import socket

@@ -1,4 +1,4 @@
-"""Each list of the public gRPC API has pages or parts, or a bound that is stated here (docs/design/listeners.md#long-lists)."""
+"""Each list of the public gRPC API has pages or parts, or a bound that is stated here."""
 
 import importlib
 from importlib.resources import files

@@ -1,7 +1,10 @@
 """``/v1/coordinate``: network coordinates of the nodes. https://developer.hashicorp.com/consul/api-docs/coordinate
 
 Consul's servers keep all coordinates in the catalog. Here gossip keeps those of members, and the catalog only those that were sent to
-``/v1/coordinate/update`` (docs/design/gossip.md#coordinates). Those of another datacenter come from a server there.
+``/v1/coordinate/update``. Those of another datacenter come from a server there.
+
+Topics exclude coordinates, because each update would wake all node and service watchers. Another agent therefore sees an update up to a
+second later, and a blocking query up to 5 s later.
 """
 
 import asyncio

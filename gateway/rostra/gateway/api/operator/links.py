@@ -1,4 +1,4 @@
-"""``/v1/links``: manages links (docs/design/links.md). Consul has no such endpoints.
+"""``/v1/links``: manages links (docs/design/admission.md#links-between-secure-clusters). Consul has no such endpoints.
 
 A *link* lets one secure cluster read the nodes and services of another. It is *outbound* at the cluster that reads, and *inbound* at the
 one that is read. The latter creates an *invitation*, a secret with which the reader adds the link.

@@ -2,6 +2,9 @@
 
 Unauthenticated callers can start a login, and another server may finish it. Nothing is therefore stored: the state carries everything that
 the second request needs. It is signed with a key derived from the client secret, which all servers have.
+
+Only the provider can reject a reused authorization code. Anyone can obtain a signed state and use it to brute-force a weak client secret.
+There are no refresh tokens, so a token remains valid until it expires, even if the account is removed.
 """
 
 import hmac

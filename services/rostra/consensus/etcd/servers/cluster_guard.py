@@ -1,7 +1,9 @@
-"""Keeps a server from using the log of another cluster that has the same prefix in etcd (docs/design/etcd.md#one-prefix-one-cluster).
+"""Keeps a server from using the log of another cluster that has the same prefix in etcd.
 
 A new server knows only the prefix of its log. So if the log already has running servers, the new server must first have *met* one of them,
 that is, seen it in the same gossip pool.
+
+A cluster that starts while all of the other cluster's servers are down takes over the log.
 """
 
 import asyncio
