@@ -318,6 +318,7 @@ PARTS: Mapping[str, Sequence[Callable[[], Page]]] = {
     "filters.md": [lists.selectors],
     "transactions.md": [lists.key_verbs, lists.catalog_verbs],
     "python.md": [python_api],
+    "status.md": [lists.troubles],
 }
 
 

@@ -1,13 +1,14 @@
-"""The selectors of filters and the verbs of transactions. A new verb fails here until it has a row."""
+"""The selectors of filters, the verbs of transactions and the kinds of trouble. A new verb fails here until it has a row."""
 
 from collections.abc import Iterator
 
-from docs.reference.markup import Page, code, table
+from docs.reference.markup import Page, cell, code, table
 from rostra.common.filters import CHECK, MEMBER, SERVICE, Schema, schemas_of
 from rostra.common.filters.access import ACCESS
 from rostra.common.filters.selectors import FieldKind
 from rostra.common.model.access import AccessKind
 from rostra.common.model.keys import CatalogVerb, KeyVerb
+from rostra.common.model.troubles import KINDS
 
 _CATALOG = schemas_of("dc1")
 RECORDS = {
@@ -59,6 +60,14 @@ def key_verbs() -> Page:
 
 def catalog_verbs() -> Page:
     yield table(("verb", "effect", "fails if"), [(code(verb.value), *CATALOG_VERBS[verb]) for verb in CatalogVerb])
+
+
+def troubles() -> Page:
+    rows = [
+        (code(name), f"{code(kind.subject)}, {'critical' if kind.is_critical else 'warning'}", cell(kind.text), cell(kind.advice))
+        for name, kind in sorted(KINDS.items())
+    ]
+    yield table(("kind", "subject and state", "message", "what to do"), rows)
 
 
 def selectors() -> Page:

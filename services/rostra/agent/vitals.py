@@ -3,6 +3,9 @@
 A *lag* is an expected effect that is overdue. A lag that persists is reported as a *trouble*, a problem that ``rostra status`` shows. This
 needs no knowledge of the cause, so it also detects faults that no other code anticipates. It only reads state that the parts of the process
 already have, and sends nothing.
+
+Detection has limits. A node without pending changes cannot detect that a write would fail, unless a server reports the cause. A firewall in
+front of an open port is detected only by the nodes that it blocks. The processes of ``dns_config.workers`` report only in the agent log.
 """
 
 import asyncio

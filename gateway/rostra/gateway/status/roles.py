@@ -25,10 +25,15 @@ class NoReport(enum.Enum):
     """Why a server's report is missing or incomplete. The values appear in the API."""
 
     PENDING = "pending"
+    """The server has not responded yet. The caller should repeat the request."""
     UNREACHABLE = "unreachable"
+    """The request from this gateway to the server port failed or timed out."""
     DENIED = "denied"
+    """The server rejected the token or certificate."""
     NO_GOSSIP = "no_gossip"
+    """The server's consensus process cannot reach its gossip process, which tracks the other roles."""
     OTHER_DATACENTER = "other_datacenter"
+    """Roles are reported only within a datacenter."""
 
 
 type Report = Sequence[RoleProcess] | NoReport

@@ -1,7 +1,7 @@
 """The registry of troubles: persistent problems that make responses wrong or put them at risk, although every process is running.
 
 A role reports a trouble with ``rostra.common.telemetry.troubles``. A node announces its troubles to the others in a gossip tag. ``rostra
-status``, the console and the alert rules describe them with the texts in ``KINDS``.
+status``, the console, the alert rules and docs/reference/status.md#troubles describe them with the texts in ``KINDS``.
 
 In these texts, a "service" of a node is one of its role processes, unless it is a registered service. A "runner" is an agent that runs the
 checks of external nodes, and a "link" a connection through which one cluster reads another.
@@ -14,7 +14,8 @@ from urllib.parse import quote, unquote
 from msgspec import Struct
 
 TROUBLE_TAG: Final = "trouble"
-"""The gossip tag, for example ``trouble=clock_off,namesake:web-1``. A node without troubles has no such tag."""
+"""The gossip tag, for example ``trouble=clock_off,namesake:web-1``. A node without troubles has no such tag. Any token that may read
+the node sees the tag in ``/v1/agent/members``, including the name of another node in it."""
 MAX_TAG_CHARACTERS: Final = 160
 """The maximum length of the tag's value. All tags of a member share 512 bytes."""
 NO_SERVER: Final = "no_server"
@@ -99,7 +100,7 @@ KINDS: Final[Mapping[str, TroubleKind]] = {
         "network",
         True,
         "One of the node's ports is unreachable.",
-        "If the port is in use, free it. Otherwise, restart that process; "
+        "If the port is in use, free it: the agent opens it 10 s later. Otherwise, restart that process; "
         "if it shares another container's network, do so after that container has started.",
     ),
     "port_full": TroubleKind(
@@ -258,7 +259,8 @@ KINDS: Final[Mapping[str, TroubleKind]] = {
         "progress",
         False,
         "Calls to the server port wait for more than 3 s, so session renewals and the requests of other nodes can time out.",
-        "Check the CPU usage of the consensus and catalog processes. Give them more CPU time, or reduce the calls of their clients.",
+        "Check the CPU usage of the consensus and catalog processes. "
+        "Give them more CPU time, or limit the calls of their clients with limits.rpc_rate.",
     ),
     "copies_stale": TroubleKind(
         "progress",

@@ -6,7 +6,7 @@ The check runs in a child process, because LMDB trusts its pages, so a corrupt f
 The child first checks the length of the file and the data that a start reads, and reports that the log can be opened. Then it reads the
 snapshot that the log refers to, and every page and value of the log. For a small log, the server waits for all of this. For a large one
 (measured: 1 s for 100,000 entries) the server starts meanwhile, and exits if the check finds corruption. The server also checks everything
-that it reads itself, as always.
+that it reads itself, as always. If the child is killed, the server only logs a warning: the check runs again at the next start.
 """
 
 import asyncio

@@ -1,6 +1,5 @@
 """The verdicts about troubles, and the gossip tag that carries them."""
 
-import re
 from pathlib import Path
 
 import pytest
@@ -54,12 +53,7 @@ def test_only_a_refusal_of_the_node_is_reported_without_permissions_and_only_in_
     assert reported(Trouble("no_member", details="The folder is /secret.")).text == KINDS["no_member"].text
 
 
-def test_each_kind_is_in_the_guide_and_each_subject_has_a_title_in_the_console():
-    guide = (ROOT / "docs/reference/status.md").read_text().partition("## Troubles")[2].partition("\n## ")[0]
-    rows = re.findall(r"(?m)^\| `(\w+)` \| `(\w+)`, (\w+) \| `([^`]+)` \|", guide)
-    expected = sorted((name, kind.subject, "critical" if kind.is_critical else "warning") for name, kind in KINDS.items())
-    assert [row[:3] for row in rows] == expected
-    assert [name for name, _, _, quote in rows if quote not in KINDS[name].text] == []
+def test_each_subject_has_a_title_in_the_console():
     words = (ROOT / "gateway/rostra/gateway/console/static/words.js").read_text()
     assert all(f'"status.{subject}"' in words for subject in (*HEALTHY_TEXTS, "elsewhere", "maintenance"))
 
