@@ -26,7 +26,7 @@ class SoaSettings(Struct, frozen=True):
 
 
 class Compatibility(Struct, frozen=True):
-    """Consul's deviations from the RFCs, which docs/reference/differences.md explains."""
+    """Consul's deviations from the RFCs, each of which an option restores (docs/reference/differences.md#dns)."""
 
     all_critical_nxdomain: Annotated[bool, _key(
         "As Consul: a service or prepared query without a healthy instance returns NXDOMAIN.")] = True

@@ -1,4 +1,4 @@
-"""What rostra chooses where Consul chooses something else. docs/reference/differences.md#addresses has the reasons."""
+"""What rostra chooses where Consul chooses something else. docs/reference/differences.md#addresses has the common cases."""
 
 from typing import Final
 

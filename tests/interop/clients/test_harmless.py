@@ -1,4 +1,4 @@
-"""Real clients meet the differences that docs/reference/differences.md calls harmless: py-consul, Consul's commands, dnspython and dig."""
+"""Real clients meet the differences from Consul that are meant to be harmless: py-consul, Consul's commands, dnspython and dig."""
 
 import subprocess
 from contextlib import contextmanager

@@ -49,7 +49,7 @@ def describe_section(section: Iterable[dns.rrset.RRset]) -> list[str]:
                 text = " ".join("serial" if position == 2 else word for position, word in enumerate(text.split()))
             if rrset.rdtype == dns.rdatatype.SRV and str(rrset.name).lower().startswith("consul.service."):
                 text = " ".join("port" if position == 2 else word for position, word in enumerate(text.split()))
-            # Consul gives reverse names TTL 0, whatever the node's is (docs/reference/differences.md).
+            # Consul gives reverse names TTL 0, whatever the node's is.
             ttl = "ttl" if rrset.rdtype == dns.rdatatype.PTR else rrset.ttl
             texts.append(f"{rrset.name} {ttl} {dns.rdatatype.to_text(rrset.rdtype)} {text}")
     return sorted(texts)
@@ -113,7 +113,7 @@ def test_every_name_form_and_negative_rule_is_answered_as_consul_answers_it(agen
 
 
 def test_without_the_quirks_exactly_the_documented_questions_are_answered_otherwise(agents: Agents) -> None:
-    """Over TCP, where nothing is cut. ``docs/reference/differences.md`` has a line for each of these."""
+    """Over TCP, where nothing is cut."""
     queries = {question: plain_query(*question.split()) for question in ALL}
     differing = {
         question

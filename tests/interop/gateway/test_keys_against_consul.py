@@ -1,6 +1,6 @@
 """The same requests for keys, sessions and transactions to a real Consul 1.8.7 and to a rostra agent: status, headers and bytes.
 
-Indexes and IDs differ by nature and are masked. Requests whose responses differ on purpose (docs/reference/differences.md) are not here.
+Indexes and IDs differ by nature and are masked. Requests whose responses differ on purpose are not here.
 """
 
 import json

@@ -1,6 +1,6 @@
 """The same requests for prepared queries to a real Consul 1.8.7 and to a rostra agent: status, headers and bytes.
 
-IDs and indexes differ by nature and are masked. Requests whose responses differ on purpose (docs/reference/differences.md) are not here.
+IDs and indexes differ by nature and are masked. Requests whose responses differ on purpose are not here.
 """
 
 import json

@@ -54,7 +54,7 @@ def same(both: tuple[Deployment, Deployment], query: Callable[[Deployment], Any]
 
 def plain(record: Any) -> Any:
     """A record without what cannot be the same; the order of lists of records is not promised. Consul 1.8.7 leaves the type of a check
-    of the whole node empty (docs/reference/differences.md)."""
+    of the whole node empty."""
     if isinstance(record, dict):
         of_node = "CheckID" in record and not record["ServiceID"]
         kept = {name: value for name, value in record.items() if name not in OWN or (name == "Meta" and "Service" in record)}

@@ -3,7 +3,9 @@
 
 Differences: the sort is stable, ``exclude`` with several networks leaves out all of them, the flag ``down`` selects interfaces that are
 down, and the name of an interface is first compared as a whole, then as a regular expression. RFC 5180 has the network of its erratum, and
-RFC 2765 includes the IPv4-translated addresses. docs/reference/differences.md#addresses lists those that change a node's address.
+RFC 2765 includes the IPv4-translated addresses. ``size`` puts ``fe80::`` last, because it exists on every interface, and an agent
+cannot bind it. If only IPv6 has a default route, its interface is the default one. Removing a difference would move the nodes of existing
+clusters to other addresses; docs/reference/differences.md#addresses lists the common ones.
 """
 
 import re
