@@ -1,7 +1,7 @@
 """Each file of a data directory, cut short, empty or all zeros, is replaced or gives a message whose advice works.
 
 Real agents write the directories. ``EXPECTED`` must have a row for each file that is found there, and so must
-docs/reference/data-folder.md.
+docs/reference/agent-lifecycle.md#data-directory.
 """
 
 import json
@@ -25,7 +25,7 @@ from .split_servers import init
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(sized(600, full=3600))]
 
-PAGE = Path(__file__).parents[3] / "docs" / "reference" / "data-folder.md"
+PAGE = Path(__file__).parents[3] / "docs" / "reference" / "agent-lifecycle.md"
 KEEPING = ("-hcl=acl { enable_token_persistence = true }", '-hcl=raft_snapshot_threshold = 40 raft_snapshot_interval = "1s"')
 SERVER = ("-init-from=../secrets/cluster.json", "-bootstrap-expect=3")
 

@@ -15,14 +15,14 @@ from tests.process.harness.machines import Machine, Site, site_in
 from tests.support.waiting import eventually
 
 ROOT = Path(__file__).parents[3]
-FILES = ROOT / "docs/reference/data-folder.md"
+FILES = ROOT / "docs/reference/agent-lifecycle.md"
 PORTS = ROOT / "docs/guides/operate/requirements.md"
 OF_RARE_CASES = {"catalog-has-acl", "consensus.before-etcd/", "taken-from-consul.json", "consul-before/"}
 """Files that these agents do not write."""
 
 
 def rows(page: Path, heading: str) -> list[list[str]]:
-    section = page.read_text().split(f"\n## {heading}\n")[1].split("\n#")[0]
+    section = page.read_text().split(f"## {heading}\n")[1].split("\n#")[0]
     return [[cell.strip() for cell in line.split("|")[1:-1]] for line in section.splitlines() if line.startswith("|")][2:]
 
 

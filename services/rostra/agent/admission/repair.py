@@ -1,4 +1,5 @@
-"""Checks and repairs the keys and certificates of an admitted node, before its roles start (docs/reference/data-folder.md).
+"""Checks and repairs the keys and certificates of an admitted node, before its roles start
+(docs/reference/agent-lifecycle.md#credentials).
 
 A server rebuilds a corrupt file from its other files. Any node can also fetch replacements from a server's admission port. Only the private
 key and ``node.json`` cannot be recovered. If a repair is interrupted, the next start repeats it.
