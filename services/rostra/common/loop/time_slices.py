@@ -12,6 +12,10 @@ wait in four queues ("lanes"). Each lane gets one slice per turn, so none can de
 
 A step that cannot be divided, such as the handler of a route, waits in a separate lane for its own kind (``take_turn``). Steps that are
 short, but come in thousands, pass through a ``TurnLimit`` instead.
+
+Some work is not sliced, and pauses a server for a time that grows with its data: removing, renaming or failing a node with many instances,
+the hourly garbage collection, the console's page of a large service, and, while the key history is full, deleting many keys or disabling
+the history of a prefix.
 """
 
 import asyncio
