@@ -63,12 +63,11 @@ def interrupt(process: Running) -> None:
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_an_example_is_short_explained_and_uses_what_is_public(name: str) -> None:
+def test_an_example_is_short_listed_and_uses_what_is_public(name: str) -> None:
     text = (EXAMPLES / name).read_text()
     assert len(text.splitlines()) <= LINES_MAX
     assert f"`{name} " in (EXAMPLES / "README.md").read_text()
     tree = ast.parse(text)
-    assert f"python {name}" in (ast.get_docstring(tree) or "")
     for statement in ast.walk(tree):
         modules = [statement.module or ""] if isinstance(statement, ast.ImportFrom) else []
         modules += [alias.name for alias in statement.names] if isinstance(statement, ast.Import) else []

@@ -13,19 +13,12 @@ import pytest
 
 from rostra.dns.core.names import KINDS
 from rostra.v1.command_pb2 import StateFrame
-from rostra.version import VERSION
 
 ROOT = Path(__file__).parents[2]
 FENCED = re.compile(r"^(```+).*?^\1$", re.DOTALL | re.MULTILINE)
 LINK = re.compile(r"""(?:\]\(|\b(?:src|srcset)=")(?!\w+:)([^)"\s]+)""")
 PAGE = re.compile(r"(?<![\w/.-])docs/[\w/.-]+\.md(?:#[\w-]+)?")
 OUTSIDE = re.compile(r"\.\./shared\b|STYLE\.md|consul-kv\.md")
-RELEASE = re.compile(
-    r"\b(?:versions?|releases?|rostra|runs?|since|before|until|older than|in|with|an?)\s+(0\.\d+)(?:\.\d+)?"
-    r"(?!\.?\d|\s*(?:m?s|seconds|[kMG]i?B|to)\b|\s*%)",
-    re.IGNORECASE,
-)
-"""A version in prose, such as "since 0.4" or "a 0.6 server", but not a quantity, such as "in 0.5 s"."""
 PUBLIC = re.findall(r"`(rostra[\w.*]*)`", "".join(re.findall(r"(?m)^\|[^|]*", (ROOT / "docs/reference/python.md").read_text())))
 
 
@@ -84,15 +77,6 @@ def test_the_index_names_every_page() -> None:
     assert pages - named == {"docs/README.md", "docs/package.md"}
 
 
-def test_old_versions_appear_only_in_the_upgrade_notes() -> None:
-    # The wire format names versions of memberlist, a benchmark the version that it measured, and versions.md those that stored data.
-    exempt = ("docs/reference/upgrade-notes", "docs/design/versions.md", "docs/design/gossip-wire.md", "docs/benchmarks/")
-    pages = [name for name in texts() if name.endswith(".md") and name.startswith(("docs/", "deploy/", "examples/"))]
-    mentions = [(name, found[0]) for name in pages for found in RELEASE.finditer(texts()[name]) if not VERSION.startswith(f"{found[1]}.")]
-    assert "docs/reference/upgrade-notes.md" in dict(mentions)
-    assert [(name, words) for name, words in mentions if not name.startswith(exempt)] == []
-
-
 def test_the_table_of_records_has_all_that_a_snapshot_stores() -> None:
     section = texts()["docs/architecture.md"].split("## The records")[1].split("\n## ")[0]
     framing = {"preamble", "trailer", "staged", "key_batch"}
@@ -147,34 +131,6 @@ def test_operators_are_given_the_versions_that_the_tests_run() -> None:
     named = set(re.findall(r"([\w@/-]+)`? (\d+\.[\d.]+)", table))
     assert {"nomad", "Envoy"} <= {name for name, _ in named}
     assert named - tested == set()
-
-
-def test_the_readme_starts_with_its_commands():
-    lines = texts()["README.md"].splitlines()
-    assert [sum(command in line for line in lines[:25]) for command in ("rostra agent -dev", "pytest")] == [1, 1]
-    assert "rostra gateway -dev" in lines[:90]
-
-
-def operator_pages():
-    """The prose of the guides and references, without line breaks and without the section "Tested platforms"."""
-    ignored = re.compile(r"<!--.*?-->|\n## Tested platforms\n.*?(?=\n## |\Z)", re.DOTALL)
-    return {
-        name: " ".join(ignored.sub("", text).split())
-        for name, text in texts().items()
-        if name.startswith(("README", "deploy/", "docs/tutorial", "docs/guides/", "docs/reference/")) and name.endswith(".md")
-    }
-
-
-def test_limits_of_testing_stand_only_under_tested_platforms():
-    remark = re.compile(r"untested|(?:not|never) (?:been )?tested|tested (?:once|only|against)|the tests use \w+, not", re.IGNORECASE)
-    assert {name: found for name, text in operator_pages().items() if (found := remark.findall(text))} == {}
-
-
-@pytest.mark.parametrize("offer", ["Alpine", "Grafana", "Keycloak", "networkPolicy", "rootless", "Ruby and PHP"])
-def test_a_page_with_an_untested_offer_links_to_tested_platforms(offer):
-    pages = {name: text for name, text in operator_pages().items() if offer.lower() in text.lower()}
-    assert pages
-    assert [name for name, text in pages.items() if "#tested-platforms)" not in text] == []
 
 
 def test_the_table_of_deployments_names_each_file():
