@@ -46,6 +46,14 @@ NOT_NEEDED = (
 FOR_LINKS = ("rostra.agent.admission.link_dialler", "rostra.catalog.links.channel", "rostra.catalog.federation.link_route")
 """A link arrives through the log, where no caller could receive a failed import."""
 ONLY_FOR_TLS = ("cryptography", "email")
+MAY_NEED_RESTART = {
+    "client": (
+        "/ui", "/v1/console", "/v1/kv-history", "/v1/acl", "/v1/internal/acl", "/v1/links", "/v1/operator", "/v1/snapshot",
+        "/v1/openapi.json", "/v1/openapi.html",
+    ),
+    "server": ("/ui", "/v1/snapshot"),
+}  # fmt: skip
+"""The routes that may fail between an installation and the restart. All others must keep working."""
 
 
 def installed_in(directory: Path) -> Program:
@@ -71,10 +79,9 @@ def loaded_in(process, *packages):
     return set(line.split()).intersection(packages)
 
 
-def undocumented_failures(machine: Machine) -> list[str]:
-    """The GET routes that ask for a restart, but are not in the row of ``upgrades.md`` with the machine's name."""
-    [row] = re.findall(rf"(?m)^\| {machine.name} \|.*", (DOCS / "guides/operate/upgrades.md").read_text())
-    named = (*re.findall("`(/[^`]+)`", row), "/v1/agent/monitor")  # its response has no end
+def unexpected_failures(machine: Machine) -> list[str]:
+    """The GET routes that ask for a restart, but are not in ``MAY_NEED_RESTART`` under the machine's name."""
+    named = (*MAY_NEED_RESTART[machine.name], "/v1/agent/monitor")  # its response has no end
     paths = [re.sub("{.*?}", "a", path) for path in re.findall(r"(?m)^\| `GET (/v1/[^`]+)`", (DOCS / "reference/http.md").read_text())]
     assert "/v1/kv/a" in paths
     return [path for path in paths if not path.startswith(named) and REPLACED in machine.api.get(path).text]
@@ -137,8 +144,8 @@ def test_an_admitted_client_loads_the_rest_at_first_use_and_survives_if_it_canno
         response = client.api.get(path)
         assert response.is_server_error
         assert REPLACED in response.text
-    assert undocumented_failures(client) == []
-    assert undocumented_failures(server) == []
+    assert unexpected_failures(client) == []
+    assert unexpected_failures(server) == []
     assert "Restart the agent." in client.run("status").stdout
     with pytest.raises(grpc.RpcError, match=REPLACED):
         endpoints_over_xds(site, client)
