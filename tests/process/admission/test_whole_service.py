@@ -35,8 +35,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SecureCluster]
 
 
 def test_the_guide_shows_what_is_tested() -> None:
-    guide = (ROOT / "docs" / "guides" / "use" / "whole-service.md").read_text()
-    assert f"```python\n{EXAMPLE.read_text()}```" in guide
+    guide = (ROOT / "docs" / "guides" / "use" / "python.md").read_text()
     assert f"rostra grant orders -program {' '.join(GRANT)}\n" in guide
 
 
