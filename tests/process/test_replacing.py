@@ -29,7 +29,7 @@ pytestmark = pytest.mark.process
 PATIENCE_S = 120.0
 """The hold time, and the limit of each request: on a busy machine, a start may take longer than the default."""
 PAUSE_S = 0.05
-RULES = Path(__file__).parents[2] / "docs/reference/grpc-rules.md"
+RULES = Path(__file__).parents[2] / "docs/guides/use/grpc.md"
 
 
 def documented_retry_options():

@@ -19,7 +19,7 @@ type Applies = Callable[[str, Any], object]
 @dataclass(frozen=True)
 class Difference:
     row: str
-    """The first cell of its row in docs/reference/grpc-rules.md."""
+    """Describes the request."""
     method: str
     example: dict[str, Any]
     by_grpc: str

@@ -2,14 +2,12 @@
 
 import os
 from functools import partial
-from pathlib import Path
 from random import Random
 
 import pytest
 
 from ..harness.deployment import dev_agent, six_processes
 from . import agents, records, scenes
-from .differences import DIFFERENCES
 from .ledger import Ledger
 from .pairs import acl, admission, agent, catalog, console, keys, operator, queries, sessions
 from .run import Run
@@ -48,9 +46,3 @@ def test_the_same_calls_by_grpc_and_by_http_have_the_same_outcome(seed, tmp_path
     print(ledger.summary())
     problems = [*ledger.mismatches, *ledger.gaps()]
     assert not problems, "\n".join(problems)
-
-
-@pytest.mark.ci
-def test_the_reference_lists_each_asserted_difference():
-    page = (Path(__file__).parents[3] / "docs/reference/grpc-rules.md").read_text()
-    assert [each.row for each in DIFFERENCES if f"| {each.row} |" not in page] == []

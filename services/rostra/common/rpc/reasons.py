@@ -1,4 +1,4 @@
-"""The reasons in ``google.rpc.ErrorInfo`` (docs/reference/grpc-rules.md#error-reasons). Applications depend on these names.
+"""The reasons in ``google.rpc.ErrorInfo`` (docs/guides/use/grpc.md#error-reasons). Applications depend on these names.
 
 A reason is derived from the code, text and ``ErrorDetail.kind`` that every version sends. It is therefore the same after forwarding, and in
 a batch.

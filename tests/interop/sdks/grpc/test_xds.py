@@ -20,7 +20,7 @@ from .clusters import secure_cluster
 pytestmark = [pytest.mark.process, pytest.mark.interop, pytest.mark.timeout(1200)]
 
 HERE = Path(__file__).parent
-REFERENCE = HERE.parents[3] / "docs/reference/grpc-rules.md"
+GUIDE = HERE.parents[3] / "docs/guides/use/xds.md"
 
 
 @pytest.fixture(params=["go", "java"])
@@ -120,7 +120,7 @@ def test_a_service_needs_a_certificate_for_the_name_that_is_dialed(node, dial, t
 
 def trusting(ca_file, command, directory):
     """Creates a trust store with the command of the reference. Returns the JVM's ``command`` with the options of its next line."""
-    (block,) = (block for block in blocks(REFERENCE) if block.text.startswith("keytool"))
+    (block,) = (block for block in blocks(GUIDE) if block.text.startswith("keytool"))
     keytool, example = block.text.splitlines()
     subprocess.run(["env", f"CONSUL_CACERT={ca_file}", "sh", "-c", keytool], cwd=directory, check=True)
     java, *arguments = command

@@ -79,5 +79,5 @@ async def test_without_a_readable_detail_the_reason_is_the_status_code(trailers:
 def test_every_reason_is_tested_and_documented() -> None:
     tested = {reason for _, reason in REASONS}
     assert tested >= {*BY_KIND.values(), *(reason for _, _, reason in BY_PREFIX)}
-    page = (Path(__file__).parents[4] / "docs/reference/grpc-rules.md").read_text()
+    page = (Path(__file__).parents[4] / "docs/guides/use/grpc.md").read_text()
     assert [reason for reason in tested - grpc.StatusCode.__members__.keys() if f"| `{reason}` |" not in page] == []
