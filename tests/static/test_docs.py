@@ -143,7 +143,7 @@ def test_the_table_of_programs_has_the_versions_that_are_installed() -> None:
 def test_operators_are_given_the_versions_that_the_tests_run() -> None:
     rows = re.findall(r"(?m)^\| ([^|]+) \| (\d[^|]*) \|", texts()["tests/README.md"])
     tested = {pair for names, versions in rows for pair in product(re.findall(r"[\w@/-]+", names), re.findall(r"\d[\d.]+", versions))}
-    table = texts()["docs/reference/programs.md"].split("\n\n| ")[1].split("\n\n")[0]
+    table = texts()["docs/guides/operate/programs.md"].split("## Tested versions")[1].split("\n\n| ")[1].split("\n\n")[0]
     named = set(re.findall(r"([\w@/-]+)`? (\d+\.[\d.]+)", table))
     assert {"nomad", "Envoy"} <= {name for name, _ in named}
     assert named - tested == set()
