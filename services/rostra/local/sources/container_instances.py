@@ -1,4 +1,4 @@
-"""Maps an inspected Docker container to the service instances that rostra registers for it (docs/reference/labels.md). Does no I/O.
+"""Maps an inspected Docker container to the service instances that rostra registers (docs/guides/use/containers.md). Does no I/O.
 
 The input is the container's ports, Registrator's ``SERVICE_…`` settings and Traefik's labels. An *inner* port is the one inside the
 container. It is *open* if clients on other machines can reach it, and *closed* otherwise. It is *routed* if a Traefik service sends

@@ -1,4 +1,4 @@
-"""Maps Services and EndpointSlices of Kubernetes to the instances of one machine (docs/reference/labels.md). The result has one ``Group``
+"""Maps Services and EndpointSlices of Kubernetes to the instances of one machine (docs/guides/use/pods.md). The result has one ``Group``
 for each Service: its instances, or the problem that prevents them.
 
 The types have only the fields that matter here, so nothing else of an object is decoded or kept
