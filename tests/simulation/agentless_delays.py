@@ -1,4 +1,4 @@
-"""Plays seeded delays between applications and one real catalog in virtual time, and checks the bounds of docs/reference/agentless.md.
+"""Plays seeded delays between applications and one real catalog in virtual time, and checks the bounds of docs/guides/use/agentless.md.
 
 tests/process/replicas/test_agentless_delays.py applies the same faults to real processes.
 """

@@ -1,7 +1,13 @@
 """Plays the same seeded life of several applications through agents and through replicas, on one real catalog in virtual time.
 
 The agents are real ``local`` roles. The replica is its client and its reports; consensus and gossip are fakes. Both sides must agree with
-each other and with the model, except for the differences in docs/reference/agentless.md#differences-from-an-agent.
+each other and with the model, except for these differences:
+
+1. An agent detects a crash after one TTL; a replica after 1.5 TTLs, or later after a leader change or a delay.
+2. While all replicas are down, TTL checks expire, which invalidates the sessions that depend on them.
+3. After a restore, an agent corrects its instances within seconds. Restored agentless instances are in maintenance mode.
+4. If a host fails, gossip fails an agent's instances and default sessions. With a replica, only checks and TTLs detect it.
+5. If a live instance's ID or ``CheckID`` is registered again from elsewhere, an agent accepts it, and a replica returns 409.
 """
 
 import asyncio

@@ -37,7 +37,7 @@ REPLICA_LIMITS = {
     "orbitz": {"registration without an address": r"\[400\]: Address is required", "list events": r"\[501\].* replica"},
     "vertx": {"event watch": "Not Implemented.* replica"},
 }
-"""By client, the steps that fail at a replica, as docs/reference/agentless.md and processes.md describe."""
+"""By client, the steps that fail at a replica, because it has no node."""
 
 
 @pytest.fixture(scope="module")
