@@ -2,6 +2,9 @@
 
 Python keeps a second function, with its own code, for each annotated one. The services never read it. It is freed as soon as its module is
 loaded, so that the next module reuses the memory.
+
+The fields of structs keep their annotations. msgspec evaluates those when it creates the class, so a field that names another service's
+class imports it under ``TYPE_CHECKING``, not lazily.
 """
 
 import sys

@@ -2,6 +2,10 @@
 
 The file has Consul's format, so that Consul and older releases can read it. They ignore the additional key ``rostra``, and drop it when
 they write the file. The result is a *plain* file.
+
+A process whose configured token has not changed keeps the API's token, so that a partly deployed configuration does not bring back the old
+one. If a process and the gossip process both lose their directories, the process uses its configuration until a process that has the change
+connects.
 """
 
 import contextlib

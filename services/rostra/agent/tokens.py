@@ -1,8 +1,8 @@
 """The ACL tokens that the agent itself uses. They come from the configuration, and ``PUT /v1/agent/token/:type`` changes them at run time.
 
 Each token has a *slot*, which is the ``:type`` in that path. The later change wins, whether it was made through the API or in the
-configuration. Changes through the API are stored in the data directory, and the processes of a node exchange them through gossip. Without a
-directory or ``acl.enable_token_persistence``, a process keeps them in memory.
+configuration. Changes through the API are stored in the data directory, and the processes of a node exchange them through its gossip
+process. Without a directory or ``acl.enable_token_persistence``, a process keeps them in memory.
 """
 
 import logging

@@ -5,6 +5,9 @@ unless that use is during the start or in a thread.
 
 Such an import can fail: the process may be out of file descriptors, or the package may have been upgraded since it started. The caller then
 gets ``Unavailable``, and the next use tries again.
+
+To avoid mixing versions, an import hook refuses to load rostra modules after ``version.py`` has changed on disk. It does not cover
+third-party libraries.
 """
 
 import os

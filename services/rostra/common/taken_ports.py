@@ -1,4 +1,5 @@
-"""Handles a default port that another process was using when the agent started: the agent runs without it, and opens it once it is free.
+"""Handles a default port that another process was using when the agent started: the agent runs without it, and opens it once it is free
+(docs/design/channels.md#ports-and-sockets).
 
 Until then the port is reported as a trouble, a persistent problem that ``rostra status`` shows.
 """

@@ -3,6 +3,8 @@ the servers that ``-servers`` names (docs/design/processes.md).
 
 ``Merged`` holds the merged settings by path: ``given`` has the paths that a file, variable or flag has set, and ``derive`` sets a computed
 value. ``Diagnostics`` collects warnings, and *problems*, which prevent the start.
+
+A replica's name changes at each start, so that it never waits for its predecessor to release the name.
 """
 
 import os

@@ -1,5 +1,8 @@
 """The rules of Happy Eyeballs (RFC 8305) that ``streams`` and ``blocking`` share: the order and timing of connection attempts, and which
-failure is reported. No I/O."""
+failure is reported. No I/O.
+
+Attempts start only after both address families are resolved. gRPC, botocore, httpx and the trace exporters open their own connections.
+"""
 
 import errno
 from collections.abc import Iterable, Sequence

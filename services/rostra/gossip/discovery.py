@@ -1,5 +1,9 @@
 """Finds and joins a gossip pool at startup: first through the configured addresses, then through the peers remembered from the last run.
-Later, joins the configured addresses again whenever no server is alive."""
+Later, joins the configured addresses again whenever no server is alive.
+
+The configured addresses are tried again only when all servers are dead: a join merges the pools, so a short stall would move every client
+to a test copy at a standby address.
+"""
 
 import asyncio
 import contextlib

@@ -1,5 +1,8 @@
 """Decides when the files of a gossip pool (its keyring and its known peers) are read and written, and handles failures. ``storage`` defines
-their content."""
+their content.
+
+The peers of the previous run are retained until the pool has stabilized, so a machine that boots without a network can still rejoin later.
+"""
 
 import asyncio
 import logging

@@ -1,12 +1,12 @@
-"""Moves a client agent quickly to new servers that have restored its lost cluster from a backup.
-It does no I/O.
+"""Moves a client agent quickly to new servers that have restored its lost cluster from a backup. It does no I/O.
 
 Gossip alone needs up to 24 s to declare a server dead if few members can confirm that, and then refuses its name to another address for 30
 s more. Both waits are pointless for servers that have lost their quorum and whose cluster already runs elsewhere, so this module skips
 them.
 
-A client cannot distinguish a restore from a test copy that was connected by mistake. So a restored server's ``was`` tag counts only for
-30 s after the client first sees it. Clients connect at 200 per second in total, because simultaneous handshakes time out and are repeated.
+A client cannot distinguish a restore from a test copy that was connected by mistake. So the ``was`` tag, in which a restored server names
+the lost cluster, counts only for 30 s after the client first sees it. Clients connect at 200 per second in total, because simultaneous
+handshakes time out and are repeated.
 """
 
 from collections.abc import Collection, Iterable

@@ -369,6 +369,7 @@ class AntiEntropy:
             self._due_keys[key] = None
         elif isinstance(local, Check) and isinstance(remote, Check) and local.output != remote.output:
             # The first output of a check is sent immediately; later changes of only the output are delayed.
+            # Checks start as critical, so a check that never passes would otherwise show no reason for minutes.
             is_first = not remote.output or self._state.has_first_output(local.check_id)
             if is_first or self._output_due.setdefault(key, now + self._check_update_interval_s) <= now:
                 self._due_keys[key] = None

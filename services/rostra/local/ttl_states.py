@@ -5,6 +5,8 @@ check may be critical until its next heartbeat. A heartbeat also counts if its f
 
 Creating and renaming a file costs more than all the rest of a heartbeat. So a state that fits is written over the former one, padded with
 spaces. A crash of the process cannot tear a single write within one page.
+
+A restart does not extend the expiry time in the file, so repeated restarts cannot keep a dead instance passing.
 """
 
 import hashlib

@@ -5,6 +5,8 @@ and a *status socket*. The fork server writes the agent's process ID to the stat
 
 When the other end of a status socket is closed, that agent is killed. When the other end of standard input is closed, all agents are. The
 kernel closes both when the test process exits for any reason.
+
+Tests never share an agent, so nothing has to be reset.
 """
 
 import contextlib

@@ -2,6 +2,9 @@
 
 A server gives a result a *version* if nothing but the log determines it. The next execution sends that version, and the server only
 confirms it if the result is the same. While this host has the leader and nothing is committed, even that request is saved.
+
+Results that are empty, sorted by distance, limited, or from a failover or a link have no version, and are computed each time. A new unknown
+name always costs a request, because the names and IDs of queries are not public.
 """
 
 import asyncio

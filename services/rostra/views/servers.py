@@ -5,6 +5,9 @@ in place of a channel, and say for each call whether it may be repeated (``Retry
 request ID. ``NEVER`` forbids a retry after an attempt that may have been applied. ``AT_EACH_SERVER`` is for requests that need no leader.
 ``Connection.await_call`` cancels a call if the hub leaves the server for at least the given ``Reason``. ``SILENT`` (no heartbeats) is more
 severe than ``BEHIND`` (the heartbeats show a fault).
+
+If each request type had its own server selection, waiting and retry logic, users would see inconsistent timeouts and errors. Without ACLs,
+gRPC calls to ``GetAutopilot`` and ``GetServers`` fail immediately with ``No cluster leader``. Only their HTTP equivalents wait.
 """
 
 import asyncio

@@ -2,6 +2,9 @@
 
 All reads are stale reads, because the console must also work in a cluster without a leader. Each response states its limitations:
 ``known_leader`` is false if it may be out of date, and ``hidden`` names the resources that the token may not read completely.
+
+With views, each agent with an open page would hold the whole catalog. The servers therefore compute the lists, and an agent receives only
+the displayed rows.
 """
 
 import asyncio

@@ -5,6 +5,9 @@ the scripts while the agent is still fetching the data. Module scripts run when 
 
 All URLs in the page are relative, because only the browser knows the path prefix that a proxy adds. ``base`` is the relative URL of the
 console, and ``api`` that of the directory that contains ``v1/``.
+
+Because of the inlining, the page is complete even if agents of different versions share a proxy. Browsers cannot cache the scripts, and
+errors report line numbers of the bundled page.
 """
 
 from collections.abc import Mapping

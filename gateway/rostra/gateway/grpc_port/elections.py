@@ -2,6 +2,9 @@
 
 The candidate does what the client of a lock over HTTP does: it renews its session through whichever server the views use, and watches its
 key in a view.
+
+A gateway acts with the application's token. If that is deleted, the lock stays until the session expires. In another datacenter, a session
+without a node still belongs to a server there.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -1,5 +1,6 @@
-"""Serves watches, and stale or blocking service reads, from the views of this process. Each
-datacenter has its own hub. A *link* is a separate cluster whose nodes and services this one may read like those of a datacenter."""
+"""Serves watches, and stale or blocking service reads, from the views of this process. Each datacenter has its own hub. A *link* is a
+separate cluster whose nodes and services this one may read like those of a datacenter.
+"""
 
 from collections.abc import AsyncGenerator, AsyncIterator, Generator
 from contextlib import aclosing, contextmanager

@@ -8,6 +8,8 @@ permissions are already known, two kinds of reads run without one:
 - A *small read* gets a few records directly from the catalog. Its *template* holds everything that the route and the query determine, and
   is reused for any name in the path.
 
+Every write runs in a task, because avoiding that would save at most a tenth.
+
 docs/design/gateway.md#read-paths lists all paths.
 """
 

@@ -2,6 +2,9 @@
 
 Permissions on names that occur only in the body or in a record are checked where the record is: in the catalog, or in the agent for its own
 state.
+
+An agent authorizes its own join, leave, reload and maintenance. They are unrestricted if it has no ``acl`` block and has not yet contacted
+a server.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence

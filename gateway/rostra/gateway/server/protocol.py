@@ -3,6 +3,8 @@
 Responses are sent in the order of the requests. While a client does not read what it was sent, none of its further requests is read or
 started. The listener's *memo* recognizes repeated requests without the parser, and its *sweep* checks the timeouts once a second. A *cycle*
 is one request with its response, and a *head* is a request line with its headers.
+
+Timeouts run only while the gateway is waiting for the client, because a busy agent would otherwise time out its own clients.
 """
 
 import asyncio

@@ -2,6 +2,8 @@
 
 A verdict is the result for one subject: a state, a description, and advice on what to do. ``rostra status`` and the console show these
 texts unchanged.
+
+The texts are in English only. A server that returns incorrect data is not detected.
 """
 
 import enum

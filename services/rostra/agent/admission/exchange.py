@@ -1,8 +1,8 @@
 """The messages and the client of the admission port, where servers admit nodes and renew their credentials.
 
-Each connection carries one line of JSON in each direction, over TLS. In field names,
-*authority* is a CA, *epoch* the generation number of the cluster secrets, and *edge* a replica of DNS or the gateway. A *report*
-(``Renew``) is an admitted node's request for its current credentials. A *link* is another cluster that may read this one.
+Each connection carries one line of JSON in each direction, over TLS. In field names, *authority* is a CA, *epoch* the generation number of
+the cluster secrets, and *edge* a replica of DNS or the gateway. A *report* (``Renew``) is an admitted node's request for its current
+credentials. A *link* is another cluster that may read this one.
 
 The port does not use gRPC, which cannot connect before the CA is known, and cannot enforce per-host limits. Sixteen hosts can saturate it,
 which delays admissions, renewals and rotations.

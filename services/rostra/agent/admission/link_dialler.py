@@ -5,7 +5,7 @@ A link lets this cluster read the provider's catalog. The result is a ``ClusterL
 certificates ("authorities") and its admission ports ("issuers"). Its ``member`` is the name under which the provider knows this cluster.
 Its ``hosts``, if any, replace those that the provider announces.
 
-The ``hosts`` replace no ports, so NAT must preserve the port numbers.
+``hosts`` does not replace the ports, so NAT must preserve the port numbers.
 """
 
 import re

@@ -3,6 +3,10 @@
 A link lets this cluster read another one, the *provider*. A *report* is a signed request to the provider's admission port, which returns a
 new certificate, the provider's CAs ("authorities") and the addresses of its admission ports ("issuers") and server ports. These responses
 are untrusted input.
+
+The link's key signs the report, so an expired certificate does not prevent recovery. The certificate stays in memory, so a server that
+restarts needs the provider's admission port and a leader there before it can read again. The provider's last cluster ID is also kept only
+in memory. If the provider restarts empty and the reader restarts too, the provider must recognize its loss from its scheduled backups.
 """
 
 import weakref

@@ -2,6 +2,9 @@
 
 A replica (an "edge") runs DNS or the gateway without gossip, so only these messages show that it is alive. A *report* renews its record in
 the replicated log and fetches its credentials. A *heartbeat* between reports is tracked only in the leader's memory.
+
+A replica exits if its record is missing, unless the servers have started a new cluster. It cannot distinguish expiry from removal. On
+restart, the invitation determines whether it is readmitted.
 """
 
 import asyncio

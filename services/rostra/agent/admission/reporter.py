@@ -7,6 +7,8 @@ epoch that the node holds, which lets a rotation proceed; a *quiet* report only 
 An *authority* is a CA, and *issuers* are admission ports. A process is *apart* if it has its own data directory, separate from that of its
 node's gossip process. A *trouble* is a persistent problem that ``rostra status`` shows. ``node.json`` stores the node's credentials, its
 epoch and the servers' addresses.
+
+A report presents no certificate, so it also works after expiry.
 """
 
 import asyncio

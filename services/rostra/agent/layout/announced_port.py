@@ -2,6 +2,9 @@
 
 The server periodically reads from its own catalog through that address, as another node would. A failure shows a wrong ``-advertise``,
 ``-bind`` or ``-catalog``. It matters most when consensus runs on another host than gossip, which announces the address.
+
+A leader remains leader if its catalog runs, but its server port cannot forward requests to that catalog. Writes continue, but other servers
+cannot query its catalog, for example for server health. Every node reports ``unreachable``.
 """
 
 import asyncio

@@ -8,6 +8,9 @@ secret *ticket*. A *link* is another cluster that may read this one, and its for
 *standing* is its ``PeerStatus``; ``FOR_NOW`` accepts it provisionally. A *replica* is a DNS or gateway process without a node. A
 ``node_key`` is the private key that all processes of one server share. A listener's ``Recipient`` describes this process, so that calls
 meant for another one are refused.
+
+With admission, at a role listener, a client's certificate may read only gossip's members and coordinates, not its events, because replicas
+have such certificates too.
 """
 
 import logging

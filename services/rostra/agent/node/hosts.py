@@ -1,6 +1,9 @@
 """Tracks the hosts of a split server's consensus and catalog processes, which gossip announces as tags (docs/design/processes.md).
 
 Other nodes need these addresses if the processes do not run on gossip's host. The module performs no I/O.
+
+A member's tags are limited to 512 bytes in total, and two IPv6 hosts use up to 104. If space runs out, gossip omits troubles, critical ones
+last, and may omit certificate expiry warnings. These still appear in the node's agent log.
 """
 
 from collections.abc import Iterable, Mapping

@@ -1,6 +1,8 @@
 """Reads and validates the certificates, keys and CAs ("authorities") of one ``tls`` section, before anything uses them.
 
 All problems are reported together, and at startup rather than at the first handshake. Each names the configuration key and the file.
+
+A key that other users can read causes only a warning, because Kubernetes mounts Secrets with mode 0644.
 """
 
 import os

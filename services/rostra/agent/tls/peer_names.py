@@ -1,4 +1,7 @@
-"""Determines from a caller's certificate whether it is a server, another agent, or a process of this node."""
+"""Determines from a caller's certificate whether it is a server, another agent, or a process of this node.
+
+Without ``verify_server_hostname``, names prove nothing: a server may have any name, and all agents may share one certificate.
+"""
 
 import re
 from collections.abc import Mapping, Sequence

@@ -5,6 +5,8 @@ records have arrived. While it is unreachable, the local *copies* stay as they a
 
 A *proof* is a confirmation by the primary's leader that the copies are complete. If the last one is too old (``CopyAge`` decides that),
 this is reported as a trouble (a persistent problem that ``rostra status`` shows).
+
+The copies are in this datacenter's own log, so requests do not wait for the primary datacenter.
 """
 
 import asyncio

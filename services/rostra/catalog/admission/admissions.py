@@ -7,6 +7,8 @@ The record's ``Membership`` has the node's kind, key and address. Afterwards the
 An *edge* or *replica* is a DNS or gateway process that runs without a node. A *link* is another cluster that may read this one; the type
 ``Link`` is unrelated, and refers to a policy. The *cluster secrets* are the CA and the gossip keys. The *log's time* is the timestamp of
 log entries, which can differ from the wall clock.
+
+A single log entry counts the use of an invitation and stores the node's token, so use limits hold across all servers.
 """
 
 import asyncio

@@ -2,6 +2,10 @@
 
 A replica, or *edge*, is a DNS or gateway process without a node and without gossip. It shows that it is alive through *reports*, which are
 stored in the log, and *heartbeats*, which only the leader remembers.
+
+A replica receives no gossip key or policy, because its invitation is stored on many hosts. Rotations and backups do not wait for it,
+because most records may belong to replicas that no longer exist. It removes its record after a clean stop, so a remaining record indicates
+a failure.
 """
 
 from collections.abc import Iterable

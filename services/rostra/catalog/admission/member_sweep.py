@@ -4,6 +4,8 @@ A member's *record* is its token, which it renews by reporting to the admission 
 that runs without a node. A *link* is another cluster that reads this one; it has a record but no node. A *stranger* is a gossip member that
 was never admitted, and is reported as a *trouble*, a persistent problem that ``rostra status`` shows. If the log is in etcd
 (``configuration.engine``), each running server holds a *lease* there. The *log's time* is the timestamp of the last log entry.
+
+Records expire by log time, which is paused while all servers are down. A cluster can therefore recover from a complete shutdown.
 """
 
 import asyncio

@@ -1,6 +1,9 @@
 """Restricts the policies on an admitted node's own token to rules about services.
 
 That token is stored on the node's disk, so anyone who takes the machine gets its permissions.
+
+A service defined in a file needs ``service:write``, and a token in that file is another secret to distribute. All services on a machine
+share the permissions of the node's token.
 """
 
 import asyncio

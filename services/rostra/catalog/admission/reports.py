@@ -3,6 +3,9 @@
 With a periodic *report*, a node fetches its credentials, keeps its *record* (its token) from expiring, and confirms the *epoch*: the
 generation of the cluster secrets (CA and gossip keys) that it holds. An *edge* is a *replica* (a DNS or gateway process that runs without
 a node) or a *link* (another cluster that reads this one).
+
+Gossip's ``build`` tags can be forged or outdated, so they show that a node is too old only for a live member whose report states no
+version.
 """
 
 import ipaddress

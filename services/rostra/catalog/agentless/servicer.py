@@ -4,6 +4,8 @@ agent.
 The applications' services and checks are stored on virtual nodes, which stand in for an agent's node. Any server handles reads of services;
 all other requests are forwarded to the leader. Each replica also sends a periodic report, which shows that it is connected and carries a
 batch of TTL heartbeats.
+
+Changes, reads and heartbeats are separate methods, because rate limits, the write queue and priorities apply per method.
 """
 
 import asyncio

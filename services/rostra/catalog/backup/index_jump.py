@@ -4,6 +4,9 @@ Clients use indexes for blocking queries and as fencing tokens, so they must not
 target is the recovery index, which is estimated from the backup's index and age.
 
 The jump is one log entry that names an absolute index. It therefore happens on all servers or on none, and repeating it is harmless.
+
+The catalog jumps instead of the log: the command sets an offset between log indexes and the indexes that clients see. Raft and etcd keep
+consecutive entries and need no special case.
 """
 
 import enum

@@ -5,7 +5,7 @@ sends a full list, when a missing node's grace period ends, when a conclusion of
 has changed since they last agreed.
 
 Each command is valid only in the term in which it was decided, so a former leader changes nothing. The other servers must confirm a
-member's failure (docs/design/consensus.md#servers-that-are-unfit-to-lead); one that they dispute is checked again later.
+member's failure (docs/design/consensus.md#partitioned-gossip); one that they dispute is checked again later.
 
 A *missing* node is registered with ``serfHealth``, but gossip does not show it alive. A *reaped* member is one that gossip has dropped from
 its list.

@@ -6,9 +6,9 @@ server has gossip list them as failed, and the leader marks them critical.
 
 A *moved* node is one that gossip lists as alive, but at another address than the catalog has. It is contacted too.
 
-Gossip reconnects to such a node only if it was a member at that address during the previous run. This prevents a clone restored from a
-backup from merging with the original cluster. When gossip restarts, a failed member's 72-hour timer resets, and its
-``advertise_reconnect_timeout`` is lost.
+Gossip reconnects to a node that it lists as failed in this way only if it was a member at that address during the previous run. This
+prevents a clone restored from a backup from merging with the original cluster. When gossip restarts, a failed member's 72-hour timer
+resets, and its ``advertise_reconnect_timeout`` is lost.
 """
 
 import asyncio

@@ -2,6 +2,8 @@
 
 Only the leader decides this. A node states facts in its gossip tags, and ``witness`` adds what the leader observes itself. ``reconcile``
 turns the decision into commands. This module is pure.
+
+With separate data directories, gossip cannot detect that the host of the local role has rebooted.
 """
 
 import enum

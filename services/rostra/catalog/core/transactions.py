@@ -33,7 +33,8 @@ from rostra.common.model.keys import (
 from rostra.errors import BadRequest, Conflict, NotFound, RostraError
 
 MAX_RESULT_BYTES: Final = 2 * 1024 * 1024
-"""Maximum size of the keys and values in a result. The last value may exceed it."""
+"""Maximum size of the keys and values in a result. The last value may exceed it. The limit is fixed, because every server must apply a
+transaction identically."""
 KEY_OVERHEAD: Final = 64
 """Bytes that each key counts toward that limit in addition to its name and value."""
 

@@ -3,6 +3,8 @@
 The server keeps no state about the application beyond the stream. Each message renews the application's session on the leader, so after a
 disconnect the application can continue on any server. Between messages, no task or timer runs for it here. The API calls such an
 application a "program".
+
+Each write references the session, so a delayed write cannot recreate a removed application.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable

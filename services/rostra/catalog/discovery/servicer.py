@@ -3,6 +3,9 @@
 The operator requests cover autopilot, the Raft servers, datacenters, gossip keys, coordinates and user events. The servicer authorizes each
 call, and converts between proto and domain types. ``may_hide`` in a response says that records may have been omitted for lack of
 permissions.
+
+User events are broadcast by a catalog, not by the agent that receives the request. This lets the servers check permissions and target
+another datacenter.
 """
 
 from collections.abc import AsyncIterator, Callable, Sequence

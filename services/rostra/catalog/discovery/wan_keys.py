@@ -1,5 +1,4 @@
-"""Repeats a gossip key change in a server's other pool: from LAN to WAN for a client agent, and from WAN to LAN for
-another datacenter.
+"""Repeats a gossip key change in a server's other pool: from LAN to WAN for a client agent, and from WAN to LAN for another datacenter.
 
 The request carries only a digest, and the server repeats only a change that its own keyring already shows. No key is therefore sent to the
 server port, which may lack TLS, and a caller that is not a member of a pool cannot introduce a key, even without access control.

@@ -4,6 +4,9 @@ A read round requests the current read index from consensus; the read then waits
 round. A round serves exactly the reads that arrived before it was sent: the batch is closed first, then the round is sent. For each
 consistency mode, one round is in flight while the next batch fills. The rate of rounds therefore depends on the latency of consensus, not
 on the rate of reads.
+
+Without hints, a sequential read takes four messages if consensus and the catalog are separate, because the leader's lease does not prove
+that the catalog has every committed write.
 """
 
 import asyncio

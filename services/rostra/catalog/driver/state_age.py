@@ -2,6 +2,8 @@
 
 Raft heartbeats alone do not show that, because they continue while a disk is full or the catalog lags. Each periodic report from consensus
 therefore names the index that the leader had committed at the last contact. That contact counts only once the state has applied that index.
+
+The age has a resolution of one second, and can be overstated by as much. Measuring each write would cost throughput.
 """
 
 import math

@@ -6,6 +6,8 @@ to the route's server, and are aborted when the route switches. Their callers th
 
 An ``Upstream`` is a candidate server with its channel. ``Failover`` is in the state ``STAYING`` while it has a server that it does not
 suspect. Its reasons for leaving a server are, from the mildest: the stream ``ENDED``, or the server is ``LATE``, ``BEHIND`` or ``SILENT``.
+
+A route waits 2 s before suspecting its server, so that a single lost WAN packet does not trigger a failover.
 """
 
 import asyncio

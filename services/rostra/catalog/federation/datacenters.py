@@ -4,6 +4,10 @@ The WAN gossip pool shows which datacenters and servers exist. Links, which are 
 Each datacenter and link has a *route* (``datacenter_route``), which chooses the server and switches to another when that fails. A *kept*
 route stays open while it is unused. Servicers use the decorators at the end of this module.
 
+A route is kept so that the first query waits for no handshake, and a closed port causes the warning ``datacenter_unreachable`` before a
+query needs it. The list of datacenters comes from WAN gossip, so a server that restarts during an outage of one may omit it until it is
+reachable again.
+
 https://developer.hashicorp.com/consul/api-docs/catalog#list-datacenters
 """
 

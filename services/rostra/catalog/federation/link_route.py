@@ -7,6 +7,8 @@ when the link is down or revoked.
 Each server sends periodic *reports* to the provider, which renew the link's certificate and reveal a revocation (the state ``REFUSED``).
 The link's *generation* changes with its certificate and trusted CAs. ``member`` is the link's name at the provider, and ``datacenter`` the
 provider's own name.
+
+Query results and page keys get the link's name; otherwise SRV targets could name the reader's nodes.
 """
 
 import asyncio

@@ -2,6 +2,8 @@
 
 The caller of this module checks permissions, after making the state fresh. A ``Dialler`` contacts the provider's admission port, where it
 redeems the invitation for a certificate.
+
+The provider first checks the invitation without using it. A bad invitation therefore does not raise the command level.
 """
 
 import asyncio

@@ -3,6 +3,9 @@
 Deletions count as changes. To bound memory, only a limited number of topics of removed nodes and services is remembered, and the oldest are
 forgotten. Every forgotten topic last changed at or before the index ``floor``, which is all that an old snapshot has.
 The table ``forgotten`` has a tighter bound for each name prefix.
+
+All addresses, the topics of reverse lookups, share one index. So after a failover, a new server often cannot confirm a cached result, and
+the agent fetches it again.
 """
 
 from collections.abc import Callable, Iterable

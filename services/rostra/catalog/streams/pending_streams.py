@@ -3,6 +3,9 @@
 When a server fails, all its agents connect to the other servers. Each new stream costs a few milliseconds on the event loop that also runs
 Raft, so streams are accepted one at a time, whenever the loop is idle. A busy server sends its Hello late, and agents that have an
 alternative then choose another server.
+
+gRPC completes the TLS handshake before rostra sees a stream, so the queue cannot throttle handshakes. In a large fleet, idle hubs therefore
+wait a random delay before failing over.
 """
 
 import asyncio

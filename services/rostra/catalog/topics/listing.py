@@ -1,5 +1,4 @@
-"""Caches the records of a topic for the list methods of gRPC, in list order and already encoded.
-Pure.
+"""Caches the records of a topic for the list methods of gRPC, in list order and already encoded. Pure.
 
 A *fragment* is the protobuf encoding of one record; a response is a concatenation of fragments. A *selection* is the result of one filter
 on one block. The *publisher* holds the topic's entries for its watchers, and passes each change on to its listings.

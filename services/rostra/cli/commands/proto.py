@@ -1,4 +1,7 @@
-"""``rostra proto``: writes the .proto files of the public gRPC API, from which other languages generate stubs. Needs no agent."""
+"""``rostra proto``: writes the .proto files of the public gRPC API, from which other languages generate stubs. Needs no agent.
+
+The Go import path has no hostname, because the project has no domain. All files form one Go package, so no stub imports that path.
+"""
 
 from collections.abc import Sequence
 from importlib.resources import files

@@ -4,6 +4,9 @@ No I/O.
 The newest backup is chosen. If the choice is ambiguous, for example because backups of unrelated clusters are there, the operator must name
 a file. A cluster's *lineage* lists the clusters from which it descends through restores, and then itself. Backups of a cluster are not
 considered if a descendant has replaced it.
+
+A corrupt backup must not cause an older one to be restored unnoticed. An unreadable file therefore stops the selection, unless it is known
+to be older or to belong to another program.
 """
 
 from collections import defaultdict

@@ -2,6 +2,9 @@
 
 Each kind of call has its own limit, so that one kind cannot starve another. The limits apply where a call enters a node, whichever process
 serves it. The processes behind these ports, and the channels to them, have room for every call that the ports admit.
+
+The limits are per port, not per client, so one client agent can use up a server's streams and blocking reads. If the server port is at its
+connection limit, a channel's calls beyond 1,000 wait for a connection; the server then reports ``port_full``.
 """
 
 import enum

@@ -5,6 +5,8 @@ report it, but would copy every Raft message a second time.
 
 Linux keeps a closed connection for about a minute on the side that closed it first (RFC 9293, section 3.6.1). Between two gRPC peers, the
 client closes first. The connections that the server closed first are therefore those with an error, and sock_diag(7) lists them.
+
+A client that sent more than gRPC had read is not logged, because the kernel then resets and forgets the connection.
 """
 
 import socket

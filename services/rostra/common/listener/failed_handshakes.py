@@ -1,8 +1,10 @@
 """Logs the connections that the gRPC ports of this process refuse during the TLS handshake, with the peer and the reason.
 
 gRPC has no callback for them. Only its C core's trace of handshakes has them, which it writes to the C library's ``stderr``. This module
-points that variable to a socket, and reads the trace from there. File descriptor 2, which
-Python and child processes use, does not change.
+points that variable to a socket, and reads the trace from there. File descriptor 2, which Python and child processes use, does not change.
+
+The format of the trace is not a stable interface, so a test checks it with real handshakes. Other text that C code writes to ``stderr`` is
+passed on by the event loop, and so is lost if the process aborts immediately afterwards.
 """
 
 import asyncio

@@ -1,4 +1,5 @@
-"""Limits how many requests a gRPC port reads concurrently from callers without a valid token, which bounds the memory that they can use.
+"""Limits how many requests a gRPC port reads concurrently from callers without a valid token, which bounds the memory that they can use
+(docs/design/access-control.md#request-intake).
 
 gRPC reveals the size of a message only after it has received all of it. Each such call therefore waits for a turn (one of a few slots, see
 ``intake_turns``) before it reads its request. Meanwhile, HTTP/2 flow control keeps the waiting requests at their clients.

@@ -1,4 +1,4 @@
-"""Keeps gRPC responsive while the event loop is busy (docs/design/gateway.md#scheduling-expensive-requests).
+"""Keeps gRPC responsive while the event loop is busy.
 
 For each finished operation, a thread of ``grpc.aio`` writes one byte to a wake-up socket. gRPC's callback reads one byte, and the loop
 calls it once per iteration. With more operations than iterations, the socket is therefore full after about 280 bytes. Linux unblocks the

@@ -1,5 +1,5 @@
-"""The author of a log command: the token or component that caused it. The author is only recorded; the
-outcome of a command never depends on it.
+"""The author of a log command: the token or component that caused it. The author is only recorded; the outcome of a command never depends
+on it.
 
 Only the server that receives a write knows its token, so it adds the author to the command, which grows by up to 42 bytes.
 """

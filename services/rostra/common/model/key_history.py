@@ -3,6 +3,8 @@ and limits.
 
 History is disabled by default, because Vault and locks write constantly, and a deleted secret must not be retained. Each change stores the
 key's *previous* state, so enabling history copies no key.
+
+Consul ignores the history when it restores a backup.
 """
 
 from typing import Final

@@ -2,6 +2,9 @@
 
 The transport's buffer size is not enough. The kernel buffers megabytes and accepts more only after a large part is sent, and a TLS
 transport does not report the bytes that it has passed to the transport below it.
+
+A response has no total time limit. TCP shows progress only when the client's receive window reopens, so a client that reads only a few
+bytes at a time looks stalled.
 """
 
 import asyncio

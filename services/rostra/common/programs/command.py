@@ -2,6 +2,8 @@
 
 Does not use asyncio.create_subprocess_exec: uvloop's version forks the whole agent, which takes 5.4 ms of CPU time. The vfork of
 ``subprocess`` and a pidfd take 0.33 ms (docs/design/local.md#checks).
+
+If a program's file system hangs, starting the program blocks the event loop.
 """
 
 import asyncio

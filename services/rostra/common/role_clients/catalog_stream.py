@@ -11,6 +11,9 @@ Terms in the messages:
 - ``Contact`` is the server's heartbeat, which says how fresh its state is. ``Pace`` sets the longest interval between heartbeats.
 - ``Keep`` makes the server track a response that the hub has cached; ``mark`` is the hub's number for that response.
 - ``visible_set`` identifies what a token may read. *Packed* entries use rostra's own encoding, in the version ``LAYOUT``.
+
+A catalog that is too old is recognized on the stream itself. The gossip tag ``build`` would not cover links, and describes the gossip
+process rather than the catalog.
 """
 
 import secrets

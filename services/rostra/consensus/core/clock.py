@@ -3,6 +3,8 @@
 The log has two notions of time. An entry's *time* works like a stopwatch: it is the time of the previous entry, plus what has elapsed since
 on a monotonic clock. Only a new log takes it from the wall clock. The *date* is the leader's wall clock. A no-op entry records the date,
 which then advances with the time until the next no-op.
+
+Entries have no individual dates, because that would require a new log format.
 """
 
 from typing import Final

@@ -6,6 +6,8 @@ reader has all of them.
 
 No step assumes that an error means that etcd did nothing. The transaction that publishes a snapshot requires that its parts exist, and the
 one that deletes the parts of a failed snapshot requires that no snapshot was published. So the two may arrive in any order.
+
+The last batch of the log is always retained, because appends depend on it.
 """
 
 import contextlib

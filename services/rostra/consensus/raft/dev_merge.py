@@ -2,6 +2,10 @@
 
 Two Raft logs cannot be combined. So a dev agent with join addresses restarts, which discards its in-memory data, and joins the preferred
 cluster. That is the cluster with a leader that has the oldest server; a server that is not a joining dev agent counts as oldest.
+
+Other servers and dev roles in separate processes never restart, so plain dev agents that are connected with ``rostra join`` keep separate
+catalogs. Durable servers still depend on a dev agent in two cases: if they join a plain ``-dev`` agent, which keeps its vote, and for about
+10 s if none of them has a bootstrap flag when a joining dev agent finds them.
 """
 
 import asyncio

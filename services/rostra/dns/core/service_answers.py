@@ -3,6 +3,8 @@
 To *render* an entry of a view is to convert it to DNS records. ``view.fragments`` returns the rendered entries, and ``view.memo`` caches a
 value until the view changes. An answer's ``choices`` are the records that are shuffled for each response. ``settings.compat`` has switches
 that reproduce Consul's deviations from the RFCs.
+
+An instance without a usable address is omitted. Its node's address is not a safe fallback, because an external service runs elsewhere.
 """
 
 import random

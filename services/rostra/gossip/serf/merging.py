@@ -5,6 +5,8 @@ members take a quarter of a second.
 
 Each *row* describes one member. A row that equals our own byte for byte is not decoded, because it changes nothing. In a stable pool this
 is nearly every row.
+
+Steps are sized by counting work rather than by timing it, so seeded runs remain reproducible.
 """
 
 from collections import Counter

@@ -1,5 +1,8 @@
 """LZW in the format of Go's ``compress/lzw`` (gossip-wire section 3.4): least significant bit first, eight literal bits, codes of 9 to 12
-bits, code 256 clears the table, code 257 ends the data. Tested byte for byte against packets of real peers."""
+bits, code 256 clears the table, code 257 ends the data. Tested byte for byte against packets of real peers.
+
+Real peers compress their push-pulls; decompressing these, in a thread, is the most expensive thing that a member does.
+"""
 
 from typing import Final
 

@@ -2,6 +2,9 @@
 
 The statuses are stored when the process stops, so a run costs no write. Only a status that this process has observed is stored: a restored
 one keeps its first expiry, however often the agent restarts. After a reboot all are invalid, because the services have stopped too.
+
+The statuses are not read from the catalog, whose status may be from before a reboot. A service that fails during a restart stays passing
+until its first result.
 """
 
 from collections.abc import Iterable

@@ -6,6 +6,10 @@ nothing: each router names its service, and each instance names the services tha
 An *item* is a Traefik router, service or middleware. An *inner* port is the one inside the container; rostra registers one instance for
 each such port that it serves. To *link* a router is to set its ``service``. A service is *implied* if no label names it, and the Docker
 provider would generate it. A container's name is *chosen* if it comes from ``SERVICE_NAME``.
+
+The Docker provider generates its defaults from the container's project, whereas the catalog provider uses the catalog name. If labels were
+simply copied, two projects would receive each other's requests. Some routers get different names, including in Traefik's metrics. Default
+rules differ, because their template is a Traefik setting.
 """
 
 import re

@@ -3,8 +3,9 @@
 The catalog's tags win only after it has received the registered tags from this node (a *delivery*). Only then can a difference be another
 client's override.
 
-If ``local/tags.json`` is missing, the catalog's tags win once. An override is reverted if it exactly matches a replaced tag set and the
-node fails or recovers within the same sync interval.
+The agent also remembers the tag sets that newer registrations have replaced, because a restore can bring one back. If ``local/tags.json``
+is missing, the catalog's tags win once. An override is reverted if it exactly matches a replaced tag set and the node fails or recovers
+within the same sync interval.
 """
 
 import zlib

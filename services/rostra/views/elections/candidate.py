@@ -3,6 +3,9 @@
 An elected candidate must know that it no longer leads before another server lets a different candidate lead. The candidate therefore counts
 its TTL from the moment when it sent the renewal. The Raft leader counts it from the moment when it received the renewal, which is later.
 That period is the candidate's *lease*.
+
+If gossip can invalidate the session, the lease is at most 4 s plus the lock delay. Most Raft elections would outlast the lease of a session
+without a lock delay.
 """
 
 import asyncio

@@ -1,6 +1,8 @@
 """Serves default and consistent reads with a *barrier*, the leader's confirmation that the views miss no acknowledged write.
 
 Only barriers wait for a leader, so one-shot reads that go wrong also continue here.
+
+Default reads wait while a single write changes thousands of watched keys; stale reads do not.
 """
 
 import asyncio

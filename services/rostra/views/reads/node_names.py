@@ -4,6 +4,8 @@ Each lookup normally costs a request to the server, whose response is cached for
 subscribe to the list. But a list that the hub has released is not served during an outage. So the list stays *pinned* (protected from
 release) until each name that it has served has a cached response of its own. There is one list for each *visible set*, the name for what a
 token may read.
+
+An agent with the list receives every node change. Replicas do not know the cluster size, and always subscribe after 32 names.
 """
 
 from collections.abc import Callable

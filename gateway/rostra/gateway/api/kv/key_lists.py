@@ -2,6 +2,8 @@
 
 A list may be long. It arrives from the catalog in parts, and each is encoded and sent before the next, so that other requests are served in
 between. A short list is sent as an ordinary response with ``Content-Length``.
+
+A list that does not block gets no view, because the same keys are seldom listed again.
 """
 
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence

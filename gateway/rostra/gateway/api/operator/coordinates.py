@@ -5,6 +5,8 @@ Consul's servers keep all coordinates in the catalog. Here gossip keeps those of
 
 Topics exclude coordinates, because each update would wake all node and service watchers. Another agent therefore sees an update up to a
 second later, and a blocking query up to 5 s later.
+
+DNS does not use the coordinates of nodes without an agent.
 """
 
 import asyncio

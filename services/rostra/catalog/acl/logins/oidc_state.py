@@ -5,6 +5,8 @@ the second request needs. It is signed with a key derived from the client secret
 
 Only the provider can reject a reused authorization code. Anyone can obtain a signed state and use it to brute-force a weak client secret.
 There are no refresh tokens, so a token remains valid until it expires, even if the account is removed.
+
+Changing the client secret cancels logins in progress.
 """
 
 import hmac

@@ -1,4 +1,4 @@
-"""Batches short calls to a catalog into shared messages.
+"""Batches short calls to a catalog into shared messages (docs/design/channels.md#call-batching).
 
 After a reload, batched calls use the old certificate for up to 30 s.
 
