@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from rostra.agent.parent import PARENT_VARIABLE, PRELOADING, WORKER_VARIABLE
+from rostra.common.environment import initial_environment
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.files.durable import replace_file
 from rostra.common.loop.back_off import BackOff
@@ -149,7 +150,7 @@ class DnsWorkers:
         back_off = BackOff(self._rng)
         command = [sys.executable, "-P", "-m", "rostra.cli", "agent", "-roles=dns", f"-config-file={self._file}", *self._upstreams]
         # The file already has the settings that this process got from variables.
-        environment = {name: value for name, value in os.environ.items() if not name.startswith(VARIABLE_PREFIX)}
+        environment = {name: value for name, value in initial_environment().items() if not name.startswith(VARIABLE_PREFIX)}
         environment[PARENT_VARIABLE] = str(os.getpid())
         environment[WORKER_VARIABLE] = PRELOADING if self._preloads else "plain"
         while True:

@@ -9,7 +9,7 @@ from tests.process.harness.machines import site_in
 from tests.support.waiting import eventually
 
 
-def test_a_worker_does_not_report_a_certificate_that_its_parent_renews(tmp_path: Path) -> None:
+def test_a_worker_reports_no_certificate_that_its_parent_renews_and_prints_no_trace(tmp_path: Path) -> None:
     with site_in(tmp_path, "-hcl=dns_config { workers = 2 }") as site:
         server = site.first("server")
 
@@ -21,3 +21,4 @@ def test_a_worker_does_not_report_a_certificate_that_its_parent_renews(tmp_path:
         eventually(lambda: not first.is_running() and listening_worker(), SOON_S)  # one worker has now run from start to stop
         (member,) = server.api.get("/v1/agent/members").json()
         assert "cert_dns" not in member["Tags"]
+        assert "handshaker.cc" not in server.processes[0].output
