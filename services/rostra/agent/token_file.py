@@ -8,7 +8,7 @@ import contextlib
 import fcntl
 import hashlib
 import os
-from collections.abc import Callable, Generator, Mapping
+from collections.abc import Callable, Collection, Generator, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -91,13 +91,16 @@ class TokenFile:
         """Returns the tokens by slot. Raises ``RostraError`` if the file is corrupt."""
         return {slot: self._token(details) for slot, details in self._read().items()}
 
-    def store(self, tokens: Callable[[], Mapping[str, ApiToken]]) -> None:
-        """Merges tokens into the file. Raises ``RostraError``. ``tokens`` is called under the lock, so that no older state is written
-        last."""
+    def store(self, tokens: Callable[[], Mapping[str, ApiToken]], running: Collection[str] = ()) -> None:
+        """Merges tokens into the file. Raises ``RostraError``. ``tokens`` is called under the lock, so that no older state is written last.
+
+        The digests of the ``running`` roles are current, so a new change takes them over, and those processes need not write the file too.
+        A stopped process may have got another configuration before the change.
+        """
         try:
             with self._locked():
                 found = self._read()
-                wanted = found | {slot: self._merged(token, found.get(slot)) for slot, token in tokens().items()}
+                wanted = found | {slot: self._merged(token, found.get(slot), running) for slot, token in tokens().items()}
                 if wanted != found:
                     replace_file(self.path, _encode(wanted))
         except OSError as error:
@@ -107,13 +110,15 @@ class TokenFile:
         last_configured = details.last_configured.get(self._role, "")
         return ApiToken(details.secret or "", details.version, frozenset(details.superseded_by), last_configured)
 
-    def _merged(self, token: ApiToken, found: _Details | None) -> _Details:
+    def _merged(self, token: ApiToken, found: _Details | None, running: Collection[str]) -> _Details:
         of_others: dict[str, str] = {}
         if found is not None:
             if found.version > token.version:
                 return found
             if token.is_same_change(stored := self._token(found)):
                 token, of_others = stored.merged(token), found.last_configured
+            else:
+                of_others = {role: digest for role, digest in found.last_configured.items() if role in running}
         return _Details(token.version, sorted(token.superseded_by), of_others | {self._role: token.last_configured}, token.secret)
 
     def _read(self) -> dict[str, _Details]:

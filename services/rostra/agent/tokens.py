@@ -7,7 +7,7 @@ directory or ``acl.enable_token_persistence``, a process keeps them in memory.
 
 import logging
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -97,14 +97,17 @@ class AgentTokens:
 
         return apply
 
-    async def set(self, slot: str, secret: str) -> int:
-        """Replaces a token, and returns the version of that change. An empty secret removes the token. Raises ``NotFound`` for an unknown
-        slot. If the file cannot be written, raises ``RostraError`` and changes nothing."""
+    async def set(self, slot: str, secret: str, running: Collection[str] = ()) -> int:
+        """Replaces a token, and returns the version of that change. An empty secret removes the token. ``running`` are the roles whose
+        processes are about to ``follow``.
+
+        Raises ``NotFound`` for an unknown slot. If the file cannot be written, raises ``RostraError`` and changes nothing.
+        """
         slot = _validated_slot(slot, secret)
         change = {slot: ApiToken(secret, self._next_version(slot)).with_configured(getattr(self._configured, slot))}
         if self._file is not None:
             try:
-                await on_disk(self._file.store, lambda: change)
+                await on_disk(self._file.store, lambda: change, running)
             except RostraError as error:
                 raise RostraError(f"nothing was changed: {error}") from error
         self._apply(change)

@@ -114,6 +114,23 @@ async def test_a_rotation_in_the_configuration_reaches_only_the_processes_that_h
         assert empty.for_requests == used
 
 
+async def test_a_running_process_need_not_write_a_replaced_token_again(tmp_path: Path) -> None:
+    local, dns = AgentTokens(acl(), tmp_path, "local"), AgentTokens(acl(dns="old"), tmp_path, "dns")
+    await dns.follow("dns", "first", await local.set("dns", "first", ["dns"]))
+    version = await local.set("dns", "second", ["dns"])
+    written = (tmp_path / FILE).stat().st_ino
+    await dns.follow("dns", "second", version)
+    assert (dns.for_dns, (tmp_path / FILE).stat().st_ino) == ("second", written)
+    assert AgentTokens(acl(dns="rotated"), tmp_path, "dns").for_dns == "rotated"
+
+
+async def test_a_token_set_while_a_process_is_stopped_overrides_its_new_configuration(tmp_path: Path) -> None:
+    local, dns = AgentTokens(acl(), tmp_path, "local"), AgentTokens(acl(dns="old"), tmp_path, "dns")
+    await dns.follow("dns", "first", await local.set("dns", "first", ["dns"]))
+    await local.set("dns", "second", ["local"])
+    assert AgentTokens(acl(dns="rotated"), tmp_path, "dns").for_dns == "second"
+
+
 async def test_the_later_change_wins_in_either_direction() -> None:
     first, other = AgentTokens(acl(), None), AgentTokens(acl(), None)
     version = await first.set("default", "earlier")

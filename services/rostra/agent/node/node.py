@@ -93,7 +93,8 @@ class Node:
         """Sets an agent token in all processes. This process validates and stores it before the others receive it."""
         assert self.own.tokens is not None
         async with self._setting_token:
-            version = await self.own.tokens.set(slot, secret)
+            running = [role for each in self.listed() if each.state == ProcessState.RUNNING.value for role in each.roles]
+            version = await self.own.tokens.set(slot, secret, running)
             outcomes = await self.order(ProcessOrder(token=SetTokenRequest(type=slot, secret=secret), token_version=version))
         if outcomes.missed:
             raise RostraError(f"failed to set the token in these processes of the node: {outcomes.missed_text}")
