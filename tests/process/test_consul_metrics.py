@@ -50,6 +50,14 @@ def test_the_gateway_shows_the_metrics_of_all_processes_and_no_old_value(tmp_pat
         samples = node.api.get("/v1/agent/metrics").json()["Samples"]
         (timer,) = (each for each in samples if (each["Name"], each["Labels"]) == ("consul.kvs.apply", {"process": "catalog"}))
         assert 0 < timer["Min"] <= timer["Mean"] <= timer["Max"]
+        assert 0 < timer["Stddev"] <= timer["Max"] - timer["Min"]
+        by_name = {each["Name"]: each for each in samples if each["Labels"] == {"process": "catalog"}}
+        assert by_name["rostra.catalog.apply_batch_seconds"]["Count"] >= 6
+        assert by_name["rostra.catalog.apply_batch_seconds"]["Sum"] > 0
+        lines = node.api.get("/v1/agent/metrics?format=prometheus").text.splitlines()
+        assert any(line.startswith('rostra_catalog_apply_batch_seconds_bucket{le="+Inf",process="catalog"}') for line in lines)
+        headings = [line for line in lines if line.startswith("# TYPE")]
+        assert len(headings) == len(set(headings))
 
         node.running["consensus"].kill()
         eventually(lambda: math.isnan(series(node)["consul_autopilot_healthy", "catalog"]), 20.0, "the health is unknown")

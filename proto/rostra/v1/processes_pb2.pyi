@@ -656,6 +656,7 @@ class ProcessOrder(_message.Message):
     LEAVE_RAFT_FIELD_NUMBER: _builtins.int
     DNS_NAME_FIELD_NUMBER: _builtins.int
     TOKEN_VERSION_FIELD_NUMBER: _builtins.int
+    WITHOUT_BUCKETS_FIELD_NUMBER: _builtins.int
     reload: _builtins.bool
     """Read the configuration and the certificates again."""
     stats: _builtins.bool
@@ -672,6 +673,8 @@ class ProcessOrder(_message.Message):
     """Resolve this name, if the process has the dns role."""
     token_version: _builtins.int
     """For token: as TokenChange.version."""
+    without_buckets: _builtins.bool
+    """For metrics: the buckets of histograms may be omitted."""
     @_builtins.property
     def token(self) -> _agent_pb2.SetTokenRequest:
         """Use this token."""
@@ -693,10 +696,11 @@ class ProcessOrder(_message.Message):
         leave_raft: _builtins.bool = ...,
         dns_name: _builtins.str = ...,
         token_version: _builtins.int = ...,
+        without_buckets: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["dns_name", b"dns_name", "kind", b"kind", "leave_raft", b"leave_raft", "leaving_ms", b"leaving_ms", "logs", b"logs", "metrics", b"metrics", "reload", b"reload", "stats", b"stats", "stop", b"stop", "token", b"token"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dns_name", b"dns_name", "kind", b"kind", "leave_raft", b"leave_raft", "leaving_ms", b"leaving_ms", "logs", b"logs", "metrics", b"metrics", "reload", b"reload", "stats", b"stats", "stop", b"stop", "token", b"token", "token_version", b"token_version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dns_name", b"dns_name", "kind", b"kind", "leave_raft", b"leave_raft", "leaving_ms", b"leaving_ms", "logs", b"logs", "metrics", b"metrics", "reload", b"reload", "stats", b"stats", "stop", b"stop", "token", b"token", "token_version", b"token_version", "without_buckets", b"without_buckets"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["reload", "token", "logs", "stats", "metrics", "leaving_ms", "stop", "leave_raft", "dns_name"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015

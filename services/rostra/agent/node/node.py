@@ -110,8 +110,9 @@ class Node:
         if outcomes.missed:
             groups["missed"] = outcomes.missed
 
-    async def metrics(self) -> OtherMetrics:
-        outcomes = await self.order(ProcessOrder(metrics=True))
+    async def metrics(self, *, without_buckets: bool = False) -> OtherMetrics:
+        """Returns the metrics of the other processes. The buckets of histograms are a quarter of their series."""
+        outcomes = await self.order(ProcessOrder(metrics=True, without_buckets=without_buckets))
         await take_turn("metrics of the node")  # the responses for many scrapes may arrive together
         return metrics_of(outcomes.done, [each for each in self.listed() if each.id != self.own.id])
 

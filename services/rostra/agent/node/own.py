@@ -201,7 +201,7 @@ class OwnProcess:
                 return OrderOutcome(stats={group: StatGroup(values=values) for group, values in self.stats().items()})
             case "metrics":
                 await take_turn("metrics of the process")
-                return own_metrics()
+                return own_metrics(without_buckets=order.without_buckets)
             case "leave_raft":
                 if self.leave_raft is not None:
                     await self.started.wait()

@@ -12,6 +12,8 @@ NOT_COUNTED: Final = (
     # Between servers. Their messages carry the log, which is never refused.
     "rostra.v1.RaftService.",
     "rostra.v1.ConsensusService.",
+    # Between the processes of a node. Gossip passes their metrics on without converting them, and limits the size of a description.
+    "rostra.v1.ProcessService.Report",
     # Batches of many clients' requests, which must not wait or fail together. These methods apply the limits themselves.
     "rostra.v1.AgentlessService.ReportReplica",
     "rostra.v1.BatchService.",

@@ -7,7 +7,6 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextvars import ContextVar
-from copy import copy
 from enum import Enum
 from typing import Final
 
@@ -15,7 +14,7 @@ from msgspec import Struct
 from prometheus_client import Metric
 from prometheus_client.registry import REGISTRY, Collector
 
-from rostra.common.telemetry.text_format import as_text
+from rostra.common.telemetry.text_format import Family, Sample, as_text
 
 PREFIX: Final = "consul"
 QUANTILES: Final = (0.5, 0.9, 0.99)
@@ -157,7 +156,7 @@ class OtherMetrics(Struct, frozen=True):
     """The metrics of the node's other processes: those with Consul's names, and rostra's own."""
 
     readings: Sequence[Reading] = ()
-    families: Sequence[Metric] = ()
+    families: Sequence[Family] = ()
 
 
 NO_OTHERS: Final = OtherMetrics()
@@ -165,36 +164,34 @@ NO_OTHERS: Final = OtherMetrics()
 
 def exposition(others: OtherMetrics) -> bytes:
     """Returns all metrics of this process in Prometheus' text format, together with those of other processes."""
-    merged: dict[tuple[str, str], Metric] = {}
-    for family in (*REGISTRY.collect(), *others.families, *_families(others.readings)):
-        key = family.name, family.type
-        if key in merged:
-            merged[key] = copy(merged[key])  # a collector may return the same object each time
-            merged[key].samples = merged[key].samples + family.samples
-        else:
-            merged[key] = family
-    return as_text(merged.values())
+    return as_text([*own_families(), *others.families, *_families([*readings(), *others.readings])])
 
 
-def _families(series: Sequence[Reading]) -> Iterable[Metric]:
-    families: dict[str, Metric] = {}
+def _families(series: Sequence[Reading]) -> Iterator[Family]:
+    """Yields a family for each reading and each of its names."""
     for dotted, reading in named(series):
         name, labels = prometheus_name(dotted), dict(reading.labels)
-        family = families.get(name) or families.setdefault(name, Metric(name, reading.what, _TYPES[reading.kind]))
-        if reading.kind is not MetricKind.SAMPLE:
-            family.add_sample(name, labels, reading.value)
-            continue
-        family.add_sample(f"{name}_count", labels, reading.count)
-        family.add_sample(f"{name}_sum", labels, reading.value)
-        ordered = sorted(reading.latest)
-        for quantile in QUANTILES:
-            family.add_sample(name, {**labels, "quantile": str(quantile)}, ordered[int(len(ordered) * quantile)] if ordered else math.nan)
-    return families.values()
+        samples = _summary(name, labels, reading) if reading.kind is MetricKind.SAMPLE else [Sample(name, labels, reading.value)]
+        yield Family(name, reading.what, _TYPES[reading.kind], samples)
+
+
+def _summary(name: str, labels: Mapping[str, str], reading: Reading) -> list[Sample]:
+    samples = [Sample(f"{name}_count", labels, reading.count), Sample(f"{name}_sum", labels, reading.value)]
+    ordered = sorted(reading.latest)
+    for quantile in QUANTILES:
+        value = ordered[int(len(ordered) * quantile)] if ordered else math.nan
+        samples.append(Sample(name, {**labels, "quantile": str(quantile)}, value))
+    return samples
 
 
 class _Collector(Collector):
     def collect(self) -> Iterable[Metric]:
-        return () if _ONLY_OWN.get() else _families(readings())
+        metrics: dict[str, Metric] = {}
+        for family in () if _ONLY_OWN.get() else _families(readings()):
+            metric = metrics.setdefault(family.name, Metric(family.name, family.documentation, family.type))
+            for sample in family.samples:
+                metric.add_sample(sample.name, dict(sample.labels), sample.value)
+        return metrics.values()
 
 
 REGISTRY.register(_Collector())

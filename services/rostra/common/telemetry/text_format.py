@@ -5,10 +5,11 @@ writer caches that text, and produces the same bytes for the types that rostra h
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import Final
 
+from msgspec import Struct
 from prometheus_client import Metric
 from prometheus_client.utils import floatToGoString
 
@@ -17,19 +18,44 @@ CACHE_SIZE: Final = 8192
 _NOT_IN_NAME: Final = re.compile(r"^[0-9]|[^a-zA-Z0-9_:]")
 
 
-def as_text(families: Iterable[Metric]) -> bytes:
-    """Returns the text of the families. The times of creation follow each family as a gauge, because the format has no field for them."""
-    lines: list[str] = []
+class Sample(Struct):
+    """The value of one series."""
+
+    name: str
+    labels: Mapping[str, str]
+    value: float
+
+
+class Family(Struct):
+    """The fields of ``prometheus_client.Metric`` that rostra uses. That class takes several times as long to build."""
+
+    name: str
+    documentation: str
+    type: str
+    samples: list[Sample] = []
+
+
+def as_text(families: Iterable[Metric | Family]) -> bytes:
+    """Returns the text of the families. Those with the same name and type share one heading."""
+    groups: dict[tuple[str, str], list[Metric | Family]] = {}
     for family in families:
-        lines.append(_heading(family.name, family.type, family.documentation))
-        created_name = f"{family.name}_created"
-        created: list[str] = []
+        groups.setdefault((family.name, family.type), []).append(family)
+    return "".join(map(_group_text, groups.values())).encode()
+
+
+def _group_text(group: list[Metric | Family]) -> str:
+    """Returns the text of one metric. The times of creation follow it as a gauge, because the format has no field for them."""
+    first = group[0]
+    lines = [_heading(first.name, first.type, first.documentation)]
+    created_name = f"{first.name}_created"
+    created: list[str] = []
+    for family in group:
         for sample in family.samples:
             line = f"{_series(sample.name, *sample.labels.items())} {_number(sample.value)}\n"
             (created if sample.name == created_name else lines).append(line)
-        if created:
-            lines += (_heading(created_name, "gauge", family.documentation), *created)
-    return "".join(lines).encode()
+    if created:
+        lines += (_heading(created_name, "gauge", first.documentation), *created)
+    return "".join(lines)
 
 
 @lru_cache(CACHE_SIZE)

@@ -169,10 +169,11 @@ class AgentEndpoints(EndpointGroup):
         if request.parameters.get("format") == "prometheus" or comes_from_prometheus(request):
             others, services = await asyncio.gather(self._other_metrics(), self._service_text(request))
             return HttpResponse(200, ((b"Content-Type", TEXT_FORMAT.encode()), VARY), exposition(others) + services)
-        return self._json(request, metrics_record(await self._other_metrics()))
+        return self._json(request, metrics_record(await self._other_metrics(without_buckets=True)))
 
-    async def _other_metrics(self) -> OtherMetrics:
-        return await self._backends.other_metrics() if self._backends.other_metrics is not None else NO_OTHERS
+    async def _other_metrics(self, *, without_buckets: bool = False) -> OtherMetrics:
+        fetch = self._backends.other_metrics
+        return NO_OTHERS if fetch is None else await fetch(without_buckets=without_buckets)
 
     async def _service_text(self, request: Request) -> bytes:
         """Returns the health of each service. Only servers export it, because each of thousands of clients would repeat it."""

@@ -6,12 +6,14 @@ names.
 
 import math
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from msgspec import Struct
+from prometheus_client import Metric
 
 from rostra.common.telemetry.consul_names import NO_OTHERS, MetricKind, OtherMetrics, named, own_families, readings
+from rostra.common.telemetry.text_format import Family
 from rostra.gateway.http.request import Request, accepted_types
 
 
@@ -20,7 +22,7 @@ class GaugeRecord(Struct, rename="pascal"):
 
     name: str
     value: float
-    labels: dict[str, str]
+    labels: Mapping[str, str]
 
 
 class CounterRecord(Struct, rename="pascal"):
@@ -34,7 +36,7 @@ class CounterRecord(Struct, rename="pascal"):
     max: float
     mean: float
     stddev: float
-    labels: dict[str, str]
+    labels: Mapping[str, str]
 
 
 class MetricsRecord(Struct, rename="pascal"):
@@ -64,30 +66,33 @@ def metrics_record(others: OtherMetrics = NO_OTHERS) -> MetricsRecord:
             record.counters.append(_counter_record(name, int(reading.value), reading.value, dict(reading.labels)))
         else:
             record.samples.append(_counter_record(name, reading.count, reading.value, dict(reading.labels), reading.latest))
-    for metric in (*own_families(), *others.families):
-        totals: dict[tuple[tuple[str, str], ...], dict[str, float]] = {}
-        for sample in metric.samples:
-            suffix = sample.name.removeprefix(metric.name)
-            if suffix in ("_bucket", "_created"):
-                continue
-            labels = tuple(sorted(sample.labels.items()))
-            if metric.type == "counter" and suffix == "_total":
-                record.counters.append(_counter_record(_dotted(metric.name), 1, sample.value, dict(labels)))
-            elif metric.type in ("histogram", "summary") and suffix in ("_sum", "_count"):
-                totals.setdefault(labels, {})[suffix] = sample.value
-            elif metric.type in ("gauge", "unknown"):
-                record.gauges.append(GaugeRecord(_dotted(sample.name), sample.value, dict(labels)))
-        for labels, found in totals.items():
-            record.samples.append(_counter_record(_dotted(metric.name), int(found.get("_count", 0)), found.get("_sum", 0.0), dict(labels)))
+    families: list[Metric | Family] = [*own_families(), *others.families]
+    for metric in families:
+        _add_family(record, metric)
     record.gauges = [gauge for gauge in record.gauges if not math.isnan(gauge.value)]
     return record
 
 
-def _counter_record(name: str, count: int, total: float, labels: dict[str, str], latest: Sequence[float] = ()) -> CounterRecord:
+def _add_family(record: MetricsRecord, metric: Metric | Family) -> None:
+    """Adds one of rostra's own metrics. Of a histogram, Consul's layout has only the count and the sum."""
+    name = _dotted(metric.name)
+    if metric.type in ("gauge", "unknown"):
+        record.gauges += [GaugeRecord(_dotted(each.name), each.value, each.labels) for each in metric.samples]
+    elif metric.type == "counter":
+        record.counters += [_counter_record(name, 1, each.value, each.labels) for each in metric.samples if each.name.endswith("_total")]
+    elif metric.type in ("histogram", "summary"):
+        sums = {frozenset(each.labels.items()): each.value for each in metric.samples if each.name.endswith("_sum")}
+        for each in metric.samples:
+            if each.name.endswith("_count"):
+                record.samples.append(_counter_record(name, int(each.value), sums.get(frozenset(each.labels.items()), 0.0), each.labels))
+
+
+def _counter_record(name: str, count: int, total: float, labels: Mapping[str, str], latest: Sequence[float] = ()) -> CounterRecord:
     """Builds a counter or sample record. The minimum, maximum and standard deviation are computed from the ``latest`` samples."""
-    mean = sum(latest) / max(1, len(latest))
-    deviation = math.sqrt(sum((each - mean) ** 2 for each in latest) / max(1, len(latest) - 1))
-    least, most = min(latest, default=0.0), max(latest, default=0.0)
+    least = most = deviation = 0.0
+    if latest:
+        least, most = min(latest), max(latest)
+        deviation = math.dist(latest, [sum(latest) / len(latest)] * len(latest)) / math.sqrt(max(1, len(latest) - 1))
     return CounterRecord(name, count, 0.0, total, least, most, total / count if count else 0.0, deviation, labels)
 
 

@@ -137,7 +137,7 @@ class Backends(Struct, frozen=True, kw_only=True):
     """None if this gateway belongs to a node."""
     unreachable_reason: Callable[[], str] = lambda: ""
     """Returns why this process cannot reach a catalog, or an empty string if it can."""
-    other_metrics: Callable[[], Awaitable[OtherMetrics]] | None = None
+    other_metrics: Callable[..., Awaitable[OtherMetrics]] | None = None
     """Fetches the metrics of the node's other processes."""
     authorities: Callable[[], Awaitable[Authorities]] | None = None
     """Returns the CA certificates that clients must trust. None if the cluster issues no certificates."""
