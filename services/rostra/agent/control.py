@@ -83,7 +83,7 @@ class Control:
         return self.node.logs(level, as_json=as_json)
 
     async def stats(self) -> Mapping[str, Mapping[str, str]]:
-        """Returns the statistics of all roles of the node. Gossip is also queried directly, so that its failure shows."""
+        """Returns the statistics of all roles of the node. If gossip's are missing, it is queried directly, so that its failure shows."""
         groups: dict[str, dict[str, str]] = {
             "build": {"version": VERSION, "python": platform.python_version(), "prerelease": ""},
             "runtime": {
@@ -97,6 +97,8 @@ class Control:
         for group, own in self.node.own.stats().items():
             groups.setdefault(group, {}).update(own)
         await self.node.add_stats(groups)
+        if "serf_lan" in groups:
+            return groups
         try:
             for group, numbers in (await self._gossip.stats()).items():
                 groups.setdefault(group, {}).update(numbers)

@@ -14,7 +14,7 @@ from msgspec import Struct, field
 from rostra.common.access.levels import Resource
 from rostra.common.access.operations import GossipOperation
 from rostra.common.model.members import MemberStatus
-from rostra.common.role_clients.gossip import LAN, WAN, KeyAction, KeyChange, KeyList
+from rostra.common.role_clients.gossip import LAN, WAN, GossipStatus, KeyAction, KeyChange, KeyList
 from rostra.errors import PermissionDenied, RostraError, UnknownToken
 from rostra.gateway.api.base.endpoint_group import EndpointGroup
 from rostra.gateway.api.base.permissions import READ, WRITE, Requirement
@@ -77,7 +77,7 @@ class KeyringEndpoints(EndpointGroup):
         """Lists the keys of both pools. ``local-only`` omits the WAN pool; a client agent is not in it and shows only the LAN pool."""
         factor, local_only = _relay_factor(request.parameters), _local_only(request.parameters)
         await self._require(GossipOperation.LIST_KEYS, "Reading keyring denied by ACLs")
-        pools = [pool for pool in await self._pools() if pool == LAN or not local_only]
+        pools = [pool for pool in _pools(await self._backends.gossip.get_status()) if pool == LAN or not local_only]
         found = await self._run_in_pools(pools, lambda pool: self._backends.gossip.list_keys(pool, relay_factor=factor))
         datacenter = self._settings.datacenter
         records = [
@@ -101,7 +101,7 @@ class KeyringEndpoints(EndpointGroup):
         # ``has_private_keys`` means that the replicated log stores the keys of both pools.
         is_in_log = status.pools[LAN].has_private_keys
         if status.identity.server or is_in_log:
-            pools = [LAN] if is_in_log else await self._pools()
+            pools = [LAN] if is_in_log else _pools(status)
             members = (await gossip.list_members(WAN))[0] if WAN in pools else ()
             names = {each.tags.get("dc", "") for each in members if each.status in (MemberStatus.ALIVE, MemberStatus.FAILED)}
             change = partial(gossip.change_key, action, key, relay_factor=factor)
@@ -136,10 +136,6 @@ class KeyringEndpoints(EndpointGroup):
         if caller is not None and not caller.allows(*operation.required_permission):
             raise HttpError(500, error_text)
 
-    async def _pools(self) -> Sequence[str]:
-        """Returns the gossip pools of this node, in Consul's order."""
-        return [pool for pool in (WAN, LAN) if pool in (await self._backends.gossip.get_status()).pools]
-
     async def _run_in_pools[Outcome: KeyList | KeyChange](
         self, pools: Sequence[str], operation: Callable[[str], Awaitable[Outcome]]
     ) -> list[Outcome]:
@@ -161,6 +157,11 @@ class KeyringEndpoints(EndpointGroup):
 
 class _Problems(Struct, frozen=True):
     lines: Sequence[str]
+
+
+def _pools(status: GossipStatus) -> list[str]:
+    """Returns the gossip pools of this node, in Consul's order."""
+    return [pool for pool in (WAN, LAN) if pool in status.pools]
 
 
 def _raise_if_failed[Outcome: KeyList | KeyChange](outcomes: Sequence[Outcome | _Problems]) -> list[Outcome]:
