@@ -88,7 +88,10 @@ class AccessClient(ServerClient):
         request = acl_pb2.SetAclRecordRequest(record=access_record_to_proto(record), create=create, expiration_ttl_ns=ttl_ns)
         response = await self._call("SetAclRecord", request, RetryPolicy.NEVER)
         stored = access_record_from_proto(response.record)
-        await self._catch_up(stored.modify_index)
+        # Only a change of an existing policy, role or token affects the permissions that this process has cached. A token that it does not
+        # know is looked up at its first use.
+        if not create and isinstance(stored, Policy | Role | Token):
+            await self._catch_up(stored.modify_index)
         return stored, response.warnings
 
     async def clone(self, accessor_id: str, description: str = "") -> Token:
@@ -142,7 +145,8 @@ class AccessClient(ServerClient):
     async def delete(self, kind: AccessKind, record_id: str) -> int:
         """Removes a record. An unknown one is no error. Returns the log index."""
         request = acl_pb2.DeleteAclRecordRequest(kind=acl_pb2.AclKind.ValueType(kind.value), id=record_id)
-        return await self._catch_up((await self._call("DeleteAclRecord", request, RetryPolicy.WITH_ID)).index)
+        index: int = (await self._call("DeleteAclRecord", request, RetryPolicy.WITH_ID)).index
+        return index if kind is AccessKind.BINDING_RULE else await self._catch_up(index)  # a binding rule affects only later logins
 
     async def login(self, auth_method: str, bearer_token: str, meta: Mapping[str, str] | None = None) -> Token:
         """Creates a token in exchange for the credentials of another system. Raises ``PermissionDenied`` if they are not valid."""
