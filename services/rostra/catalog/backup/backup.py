@@ -49,6 +49,8 @@ KEYS_AS_FRAME: Final = 8
 SAMPLE_BYTES: Final = 2048
 MAX_PLAIN_BYTES: Final = 768 * 1024
 """A larger part is always compressed, so that it fits into a command."""
+MAX_KEPT_BYTES: Final = 8 << 20
+"""A state in Consul's format of up to this size is held in memory while its file is written."""
 MIN_LOCK_DELAY_NS: Final = 15 * 10**9
 """Consul's default lock delay. The file does not contain the invalidated session that caused a delay, so the real one is unknown."""
 
@@ -94,12 +96,16 @@ class Backup:
             tally = Tally()
             yield from writer.rostra_file(pieces(self._frames(tally)), tally.summary)
         else:
-            # Consul's format needs the size before the state. Encoding twice is cheap, and avoids a temporary file full of secrets.
+            # Consul's format needs the size before the state. A large state is encoded twice, to avoid a temporary file full of secrets.
             size = 0
+            kept: list[bytes] = []
             for piece in self._consuls_state(self._to_measure):
                 size += len(piece)
+                kept.append(piece)
+                if size > MAX_KEPT_BYTES:
+                    kept.clear()
                 yield b""
-            yield from writer.consul_file(self._consuls_state(self._records), size)
+            yield from writer.consul_file(iter(kept) if kept else self._consuls_state(self._records), size)
 
     def _consuls_state(self, capture: RecordCapture) -> Iterator[bytes]:
         return pieces(write_state(self._content(capture), self.index, self._meta.datacenter))

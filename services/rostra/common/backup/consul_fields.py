@@ -50,6 +50,7 @@ _TIME: Final = struct.Struct(">Bqih")
 """Go's binary form of a time: version, seconds since the year 1, nanoseconds, and the zone in minutes (-1: UTC)."""
 _YEAR_1970_S: Final = 62_135_596_800
 _MAX_NS: Final = (1 << 63) - 1
+_NEVER: Final = object()
 
 
 class InvalidField(ValueError):
@@ -73,12 +74,12 @@ class Codec(NamedTuple):
 def to_consul(record: msgspec.Struct) -> dict[str, Any]:
     """Returns the record as a map for msgpack."""
     fields: dict[str, Any] = {}
-    for field in _fields(type(record)):
-        value = getattr(record, field.attribute)
-        if field.codec is not None and not (field.is_extra and value == field.default):
-            fields[field.name] = field.codec.write(value)
-            if field.codec.is_inexact and value:
-                fields[f"{EXTRA_PREFIX}{field.name}Text"] = value
+    for attribute, name, write, omitted, is_inexact in _written_fields(type(record)):
+        value = getattr(record, attribute)
+        if omitted is _NEVER or value != omitted:
+            fields[name] = value if write is _identity else write(value)
+            if is_inexact and value:
+                fields[f"{EXTRA_PREFIX}{name}Text"] = value
     return fields
 
 
@@ -337,6 +338,16 @@ def _fields(kind: type[msgspec.Struct]) -> tuple[_Field, ...]:
         name, codec = ("", None) if row is None else row if isinstance(row, tuple) else (row, _codec(field.type))
         found.append(_Field(field.name, name, name.encode(), codec, default, is_extra=name.startswith(EXTRA_PREFIX)))
     return tuple(found)
+
+
+@cache
+def _written_fields(kind: type[msgspec.Struct]) -> tuple[tuple[str, str, Callable[[Any], Any], Any, bool], ...]:
+    """Returns a tuple for each stored field: its attribute, its name, ``Codec.write``, the value that is omitted, and ``is_inexact``."""
+    return tuple(
+        (field.attribute, field.name, field.codec.write, field.default if field.is_extra else _NEVER, field.codec.is_inexact)
+        for field in _fields(kind)
+        if field.codec is not None
+    )
 
 
 @cache
