@@ -15,6 +15,8 @@ lazy from rostra.common.environment import hide_prometheus_directory
 
 STARTUP_GC_THRESHOLD = 250_000
 """More objects than startup allocates. Garbage collections during startup would take a tenth of its time and free almost nothing."""
+COMMAND_GC_THRESHOLD = 50_000
+"""More objects than most commands allocate, but only a few megabytes of garbage for one that keeps running."""
 SERVERS = frozenset({"agent", "gossip", "consensus", "catalog", "dns", "gateway", "local"})
 
 
@@ -22,7 +24,10 @@ def main() -> int:
     """Runs the command line; returns the exit code."""
     if sys.platform != "win32" and sys.flags.utf8_mode and "PYTHONUTF8" not in os.environ:
         _follow_locale()
-    return run_command()
+    gc.set_threshold(COMMAND_GC_THRESHOLD)
+    code = run_command()
+    gc.freeze()  # at its exit, the interpreter would search all modules for garbage several times
+    return code
 
 
 def run_command() -> int:

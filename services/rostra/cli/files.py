@@ -5,14 +5,14 @@ import os
 import sys
 from collections.abc import Generator
 from contextlib import ExitStack, contextmanager, suppress
-from pathlib import Path
-from typing import IO, Any
+lazy from pathlib import Path
+lazy from typing import IO, Any
 
 from rostra.cli.output import reason_of
-from rostra.common.files.durable import sync_directory
-from rostra.common.system import sync_file
 from rostra.common.text.text_files import decode
 from rostra.errors import BadRequest, Conflict, Unavailable
+lazy from rostra.common.files.durable import sync_directory
+lazy from rostra.common.system import sync_file
 lazy from rostra.common.text.document import plain_json
 
 FOR_ALL, FOR_OWNER = 0o644, 0o600

@@ -242,6 +242,13 @@ print(*set(sys.modules) - before, file=sys.stderr)
     assert set(done.stderr.split()) == set(f"{SHARED} {own}".split())
 
 
+@pytest.mark.ci
+@pytest.mark.parametrize("module", ["acl_token", "acl_policy", "acl_role", "acl_binding_rule", "acl_auth_method", "catalog", "kv_put"])
+def test_a_short_command_imports_no_slow_part_of_the_standard_library(module: str) -> None:
+    done = run_apart(f"import sys; before = set(sys.modules); import rostra.cli.commands.{module}; print(*set(sys.modules) - before)")
+    assert (done.returncode, {"typing", "annotationlib", "pathlib", "threading"} & set(done.stdout.split())) == (0, set())
+
+
 def test_a_reader_that_goes_away_is_no_traceback() -> None:
     code = "import os; from rostra.cli.main import main; r, w = os.pipe(); os.close(r); os.dup2(w, 1); raise SystemExit(main(['-h']))"
     done = run_apart(code)

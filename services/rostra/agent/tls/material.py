@@ -20,10 +20,10 @@ lazy from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from rostra.agent.tls.lifetimes import Lifetime, authority_lifetimes
 from rostra.common.text.text_files import decode
-from rostra.config.settings import Etcd, TlsSettings
 from rostra.errors import ConfigError
 lazy from rostra.agent.tls.authority import has_issued
 lazy from rostra.common.private_keys import EncryptedKey, load_private_key
+lazy from rostra.config.settings import Etcd, TlsSettings
 
 SIZE_MAX: Final = 1 << 20
 INTERNAL_RPC_SECTION: Final = "tls.internal_rpc"

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 
 from rostra.cli import exits
 from rostra.cli.acl.objects import AUTH_METHODS, BINDING_RULES, POLICIES, ROLES, TOKENS, AccessObjects, Kind, Object, objects
-from rostra.cli.acl.token_names import id_of_named
 from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.output import print_json, print_line, print_text, visible
 from rostra.errors import BadRequest
+lazy from rostra.cli.acl.token_names import id_of_named
 
 DELETION = {
     POLICIES: "Deletes a policy. Tokens and roles that are linked to it lose its permissions immediately.",

@@ -1,9 +1,9 @@
 """Formats tokens, policies, roles, auth methods and binding rules for the ``acl`` commands, in Consul's layout byte for byte."""
 
 import json
-from base64 import b64decode
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Any
+lazy from base64 import b64decode
+lazy from typing import Any
 
 type Object = Mapping[str, Any]
 """An object as the API returns it."""

@@ -5,7 +5,7 @@ It calls ``/v1/acl`` (https://developer.hashicorp.com/consul/api-docs/acl).
 
 import json
 from collections.abc import Callable, Iterable
-from typing import Any, Final, NamedTuple
+lazy from typing import Any, Final
 
 from rostra.cli.acl import formats
 from rostra.cli.flags import Namespace
@@ -23,22 +23,33 @@ COPIED_FIELDS: Final = ("Description", "Name", "Local", "ExpirationTime", "Polic
 type Object = dict[str, Any]
 
 
-class Kind(NamedTuple):
-    """A kind of ACL object."""
+class Kind:
+    """A kind of ACL object. It is no ``NamedTuple``, whose imports would add a tenth to the time of each ACL command."""
 
-    name: str
-    """Its name in messages."""
-    path: str
-    """The last segment of the URL path of one object."""
-    list_path: str
-    """The last segment of the URL path of the list."""
-    text: Callable[..., str]
-    """Formats one object."""
-    list_text: Callable[..., str]
-    """Formats a list of objects."""
-    key: str = "ID"
-    """The field that identifies an object."""
-    has_unique_name: bool = False
+    def __init__(
+        self,
+        name: str,
+        path: str,
+        list_path: str,
+        text: Callable[..., str],
+        list_text: Callable[..., str],
+        *,
+        key: str = "ID",
+        has_unique_name: bool = False,
+    ) -> None:
+        self.name = name
+        """Its name in messages."""
+        self.path = path
+        """The last segment of the URL path of one object."""
+        self.list_path = list_path
+        """The last segment of the URL path of the list."""
+        self.text = text
+        """Formats one object."""
+        self.list_text = list_text
+        """Formats a list of objects."""
+        self.key = key
+        """The field that identifies an object."""
+        self.has_unique_name = has_unique_name
 
 
 TOKENS = Kind("token", "token", "tokens", formats.token, formats.tokens, key="AccessorID")

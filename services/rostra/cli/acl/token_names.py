@@ -1,8 +1,8 @@
 """Finds a token by its name, such as that of a grant. Names are not unique: during a replacement, two tokens have the same one."""
 
-import shlex
 from collections.abc import Sequence
 from typing import NamedTuple
+lazy import shlex
 
 from rostra.cli.acl.objects import AccessObjects, Object
 from rostra.cli.output import print_error, visible

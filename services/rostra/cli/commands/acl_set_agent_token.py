@@ -1,7 +1,7 @@
 """``rostra acl set-agent-token``: sets one of the tokens that an agent uses for its own requests."""
 
 from collections.abc import Sequence
-from typing import Final
+lazy from typing import Final
 
 from rostra.cli.flags import Parser, add_server_flags, did_you_mean
 from rostra.cli.http_api import Api, path_of

@@ -8,11 +8,11 @@ from rostra.cli.acl import common_commands
 from rostra.cli.acl.common_commands import add_key_flags, add_output_flags, key_of, new_parser, show
 from rostra.cli.acl.link_flags import Links, add_append_flags, add_link_flags, links, merge, required_links
 from rostra.cli.acl.objects import TOKENS, AccessObjects, Object, objects
-from rostra.cli.acl.token_uses import UNKNOWN, dependents_of
 from rostra.cli.flags import Namespace
 from rostra.cli.http_api import Api
 from rostra.cli.output import print_error, print_line, visible
 from rostra.errors import Unsupported
+lazy from rostra.cli.acl.token_uses import UNKNOWN, dependents_of
 lazy from rostra.common.text.durations import format_duration
 
 run_list = partial(common_commands.list_all, TOKENS)

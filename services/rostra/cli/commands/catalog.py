@@ -1,7 +1,7 @@
 """``rostra catalog datacenters``, ``nodes`` and ``services``: list the contents of the catalog."""
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+lazy from typing import Any
 
 from rostra.cli.flags import Namespace, Parser, add_server_flags, key_value
 from rostra.cli.http_api import Api, path_of

@@ -1,7 +1,7 @@
 """``rostra keyring``: lists and changes the gossip encryption keys on every member of a running cluster."""
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+lazy from typing import Any
 
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api

@@ -5,7 +5,7 @@ import os
 import sys
 from base64 import b64encode
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final
+lazy from typing import Final
 
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import NOT_FOUND, Api, Refused

@@ -1,7 +1,7 @@
 """``rostra operator autopilot``: shows and changes the autopilot settings, and shows the health of the servers."""
 
 from collections.abc import Sequence
-from typing import Any
+lazy from typing import Any
 
 from rostra.cli import exits
 from rostra.cli.flags import Namespace, Parser, add_server_flags

@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Mapping, Sequence
-from typing import Any
+lazy from typing import Any
 
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import Api

@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Sequence
-from typing import Any
+lazy from typing import Any
 
 from rostra.cli.flags import Namespace, Parser, add_server_flags, key_value
 from rostra.cli.http_api import Api, path_of

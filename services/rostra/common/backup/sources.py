@@ -26,11 +26,11 @@ lazy from concurrent.futures import ThreadPoolExecutor
 from rostra.common.backup import archive
 from rostra.common.backup.archive import BadSnapshot, read_meta
 from rostra.common.backup.destinations import CONNECTIONS, Bucket, Directory, StoredFile
-from rostra.common.backup.newest import Candidate, choose, saved_s
 from rostra.common.backup.other_files import is_log_or_marker, is_other_archive, may_be_backup
 from rostra.common.backup.schedule import ENDING, SEALED_ENDING, bucket_and_prefix, prefix_and_time
 from rostra.common.text.text_files import decode
 from rostra.errors import BadRequest, RostraError
+lazy from rostra.common.backup.newest import Candidate, choose, saved_s
 lazy from rostra.common.backup.seal import PrivateKey, WrongKey, private_keys, recipient_of, unseal
 
 log = logging.getLogger("rostra.agent")
