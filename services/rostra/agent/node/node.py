@@ -93,7 +93,8 @@ class Node:
         """Sets an agent token in all processes. This process validates and stores it before the others receive it."""
         assert self.own.tokens is not None
         async with self._setting_token:
-            version = await self.own.tokens.set(slot, secret)
+            running = [role for each in self.listed() if each.state == ProcessState.RUNNING.value for role in each.roles]
+            version = await self.own.tokens.set(slot, secret, running)
             outcomes = await self.order(ProcessOrder(token=SetTokenRequest(type=slot, secret=secret), token_version=version))
         if outcomes.missed:
             raise RostraError(f"failed to set the token in these processes of the node: {outcomes.missed_text}")
@@ -109,8 +110,9 @@ class Node:
         if outcomes.missed:
             groups["missed"] = outcomes.missed
 
-    async def metrics(self) -> OtherMetrics:
-        outcomes = await self.order(ProcessOrder(metrics=True))
+    async def metrics(self, *, without_buckets: bool = False) -> OtherMetrics:
+        """Returns the metrics of the other processes. The buckets of histograms are a quarter of their series."""
+        outcomes = await self.order(ProcessOrder(metrics=True, without_buckets=without_buckets))
         await take_turn("metrics of the node")  # the responses for many scrapes may arrive together
         return metrics_of(outcomes.done, [each for each in self.listed() if each.id != self.own.id])
 
