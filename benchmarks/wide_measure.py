@@ -28,6 +28,8 @@ CONNECTIONS: Final = 4
 URLS: Final = 10
 """The number of different requests of a row, if the catalog has enough records."""
 POLL_INTERVAL_S: Final = 2.0
+FIRST_POLLS: Final = 3
+"""These are not timed, on any system. rostra subscribes to a name at its third read, which a client that polls pays for only once."""
 QUIET_STEP_S: Final = 0.002
 QUIET_SHARE: Final = 0.1
 """Of a core."""
@@ -109,7 +111,9 @@ class Timer:
         return self.measured
 
     async def _poll(self, cases: Sequence[Case]) -> None:
-        """Polls as many rows together as fit into the interval."""
+        """Polls as many rows together as fit into the interval. One more untimed poll of each row shows how many do."""
+        for case, side, _ in itertools.product(cases, self._sides, range(FIRST_POLLS)):
+            await self._sample(case, side, is_warm_up=True)
         waiting = list(cases)
         while waiting:
             batch, due = [], time.monotonic() + POLL_INTERVAL_S
