@@ -203,4 +203,8 @@ def test_usage_counts_the_instances(node: Deployment) -> None:
     lines = [line.split() for line in node.cli("operator", "usage", "instances", "-all-datacenters").splitlines()]
     for line in ("Billable Service Instances Total: 2", "3 2", "Total 2", "connect-proxy 1"):
         assert line.split() in lines
+    node.api.register("counted", "192.0.2.1", Service={"Service": "p", "Kind": "api-gateway"})
+    (usage,) = node.api.get("/v1/operator/usage").json()["Usage"].values()
+    assert {kind: count for kind, count in usage["ConnectServiceInstances"].items() if count} == {"api-gateway": 1}
     node.api.deregister("counted")
+    assert node.api.get("/v1/operator/usage").json()["Usage"] == before.json()["Usage"]

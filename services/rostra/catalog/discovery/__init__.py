@@ -8,7 +8,7 @@
 ``reads``                  reads the entries of a list from the store; pure
 ``instances``              converts an instance to its message
 ``service_views``          views of the store for forwarded service watches
-``inventory``              counts over all instances; pure
+``inventory``              the summary of each service; pure
 ``wan_keys``               repeats gossip key changes between the LAN and WAN pools
 ``registration_servicer``  RegistrationService, for applications without an agent
 ``applications``           the records of such an application; pure

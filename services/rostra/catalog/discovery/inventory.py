@@ -1,28 +1,14 @@
-"""Aggregates instances into a datacenter's usage counts and a summary of each service. The caller adds them one by one. Pure."""
+"""Aggregates instances into a summary of each service. The caller adds them one by one. Pure."""
 
 from collections import Counter
 from typing import Final
 
-from rostra.common.model.catalog import CONSUL_SERVICE, HealthStatus, Service, ServiceInstance
+from rostra.common.model.catalog import HealthStatus, Service, ServiceInstance
 from rostra.common.model.proxies import destination_of
 from rostra.v1 import catalog_pb2
 
-NATIVE: Final = "connect-native"
-MESH_KINDS: Final = (NATIVE, "connect-proxy", "ingress-gateway", "mesh-gateway", "terminating-gateway")
-"""The kinds that the usage response always lists. ``api-gateway`` is listed only if there is one."""
 EXTERNAL_SOURCE: Final = "external-source"
 """The metadata key in which tools such as Nomad identify themselves."""
-
-
-def count_usage(usage: catalog_pb2.GetUsageResponse, service: Service) -> None:
-    """Adds an instance to the counts. A kind that Consul does not define counts as an ordinary service, because clients can set any
-    text."""
-    usage.instances += 1
-    kind = service.kind or (NATIVE if service.connect_native else "")
-    if kind in MESH_KINDS or kind == "api-gateway":
-        usage.mesh_instances[kind] += 1
-    elif service.name != CONSUL_SERVICE:
-        usage.ordinary_instances += 1
 
 
 class Inventory:

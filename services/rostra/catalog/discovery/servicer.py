@@ -17,7 +17,6 @@ from rostra.catalog.authorization.agreement import ServerAgreement
 from rostra.catalog.cluster.autopilot import Autopilot
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.discovery import reads as queries
-from rostra.catalog.discovery.inventory import MESH_KINDS, count_usage
 from rostra.catalog.discovery.lists import CatalogLists
 from rostra.catalog.discovery.record_lists import RecordLists, check_near
 from rostra.catalog.discovery.service_views import ServiceViews, StoreReader
@@ -33,7 +32,6 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.access.operations import GossipOperation
 from rostra.common.filters import CHECK, SERVICE, SUMMARY, Predicate, Schema, compile_filter, schemas_of
 from rostra.common.filters.events import check_event
-from rostra.common.loop.time_slices import in_slices, start_request
 from rostra.common.model.access_rules import is_uuid
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.events import VERSION, encode_event
@@ -304,12 +302,14 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
         meta, caller = await self._read(request.header, request.options, lambda: (SERVICES_WITH_INSTANCES, NODES))
         caller.require(Resource.OPERATOR, Level.READ)
         store = self._state.store
-        usage = catalog_pb2.GetUsageResponse(
-            nodes=len(store.nodes), services=len(store.name_uses), mesh_instances=dict.fromkeys(MESH_KINDS, 0), meta=meta
+        return catalog_pb2.GetUsageResponse(
+            nodes=len(store.nodes),
+            services=len(store.name_uses),
+            instances=len(store.services),
+            ordinary_instances=store.usage.ordinary,
+            mesh_instances=store.usage.mesh(),
+            meta=meta,
         )
-        async for service in in_slices(store.services.values(), await start_request()):
-            count_usage(usage, service)
-        return usage
 
     async def _read(
         self, header: common_pb2.RequestHeader, options: common_pb2.ReadOptions, topics: Callable[[], Sequence[Topic]]

@@ -4,6 +4,7 @@
 ``key_store``      the KV store, in ``sorted_records``; with ``key_locks``, ``deletions`` and ``key_names``
 ``key_history``    the earlier versions of keys; ``history_sizes`` counts their bytes
 ``virtual_index``  counts and changes of virtual nodes, which hold the instances that were registered without an agent
+``usage``          counts the instances by kind
 ``record_types``   registry: one row for each type of record
 ``untracked``      hides dictionaries from the garbage collector
 ``moment``         the log index and time at which a command is applied

@@ -27,6 +27,7 @@ from rostra.catalog.store.session_table import SessionTable
 from rostra.catalog.store.tables import Key, Table
 from rostra.catalog.store.undo import Journal, Touched
 from rostra.catalog.store.untracked import untracked
+from rostra.catalog.store.usage import Usage
 from rostra.catalog.store.virtual_index import VirtualIndex, needs_runner
 from rostra.common.model.address_parsing import lan_addresses
 from rostra.common.model.catalog import (
@@ -114,6 +115,7 @@ class Store:
         self.renamed: set[tuple[Topic, str]] = set()
         """The topics and keys of the entries whose node or service was renamed, which can change the tokens that may see them.
         ``Publications`` empties the set. It is not part of the replicated state."""
+        self.usage = Usage()
         self.name_uses: SortedDict[str, NameUse] = SortedDict()
         """The instance count and tags of each service name, in its exact spelling."""
         self.coordinates: dict[str, Coordinate] = untracked({})
@@ -312,6 +314,7 @@ class Store:
                 self._touch(Topic(TopicKind.SERVICE, fold(each.name)), instance_key(node.name, each.id))
                 self._touch(SERVICES_WITH_INSTANCES, each.name)
         self._change_name_use(old, service)
+        self.usage.change(old, service)
         if old is not None and service is not None and old.name != service.name:
             self._note_rename(key[0], self.checks_of(*key))
         self._change_addresses(key, old, service, is_renamed=not keeps_name)
