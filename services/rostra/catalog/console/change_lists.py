@@ -9,6 +9,7 @@ state it changed.
 """
 
 from bisect import bisect_left
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from heapq import merge
 from itertools import groupby
@@ -112,7 +113,7 @@ class ChangeList:
         for index, group in groupby(merge(reversed(self._effects), reversed(keys), key=_index, reverse=True), key=_index):
             entry = [each for each in group if self._matches(each)]
             if entry and (not self._before_index or index < self._before_index):
-                rows = _merge_similar(map(self._row, entry))
+                rows = self._merged_rows(entry)
                 if self.rows and len(self.rows) + len(rows) > self._limit:
                     self._next = last
                     break
@@ -168,33 +169,35 @@ class ChangeList:
         sees, service = self._visibility.sees, self._service
         return sum(sees(effect.node, name) and (not service or name.lower() == service) for name, *_ in effect.moves)
 
-    def _row(self, effect: AnyEffect) -> Change:
-        if isinstance(effect, KeyEffect):
-            return Change(
-                index=effect.index,
-                time_ms=effect.time_ns // MILLISECOND_NS,
-                kind=CHANGE_KIND_KEY,
-                id=_key_text(effect),
-                detail="prefix" if effect.is_prefix else "locked" if effect.locked else "released" if effect.released else "",
-                count=max(effect.removed, 1),
-                removed=effect.removed > 0,
-                by=self._author_message(effect.author),
-            )
-        return Change(
-            index=effect.index,
-            time_ms=effect.time_ns // MILLISECOND_NS,
-            kind=console_pb2.ChangeKind.ValueType(effect.kind),
-            node=effect.node,
-            service=effect.service,
-            id=effect.check_id or effect.service_id,
-            before=console_pb2.HealthState.ValueType(effect.before),
-            after=console_pb2.HealthState.ValueType(effect.after),
-            detail=effect.detail,
-            instances=self._instances(effect),
-            count=1,
-            removed=not effect.after,
-            by=self._author_message(effect.author),
+    def _merged_rows(self, entry: Sequence[AnyEffect]) -> list[Change]:
+        """Returns one row for the changes of the same kind, transition and author. Texts that differ between them are left empty."""
+        groups: defaultdict[tuple[object, ...], list[AnyEffect]] = defaultdict(list)
+        for effect in entry:
+            author = None if self._hides_authors else (effect.author.kind, effect.author.accessor_id)
+            transition = effect.removed > 0 if isinstance(effect, KeyEffect) else (effect.kind, effect.before, effect.after)
+            groups[transition, author].append(effect)
+        return sorted(map(self._row, groups.values()), key=attrgetter("kind"))
+
+    def _row(self, similar: Sequence[AnyEffect]) -> Change:
+        first = similar[0]
+        node, service, name, detail = (texts[0] if len(set(texts)) == 1 else "" for texts in zip(*map(_texts, similar), strict=True))
+        row = Change(
+            index=first.index,
+            time_ms=first.time_ns // MILLISECOND_NS,
+            node=node,
+            service=service,
+            id=name,
+            detail=detail,
+            count=sum(max(each.removed, 1) if isinstance(each, KeyEffect) else 1 for each in similar),
+            instances=sum(self._instances(each) for each in similar if isinstance(each, Effect)),
+            by=self._author_message(first.author),
         )
+        if isinstance(first, KeyEffect):
+            row.kind, row.removed = CHANGE_KIND_KEY, first.removed > 0
+        else:
+            row.kind, row.removed = console_pb2.ChangeKind.ValueType(first.kind), not first.after
+            row.before, row.after = console_pb2.HealthState.ValueType(first.before), console_pb2.HealthState.ValueType(first.after)
+        return row
 
     def _restore_row(self, restore: Restore) -> Change:
         return Change(index=restore.index, time_ms=restore.time_ns // MILLISECOND_NS, count=1, by=self._author_message(restore.author))
@@ -244,15 +247,9 @@ def _key_text(effect: KeyEffect) -> str:
     return effect.key.decode(errors="replace")
 
 
-def _merge_similar(changes: Iterable[Change]) -> list[Change]:
-    """Merges changes of the same kind, transition and author into one row. Fields that differ between them are left empty."""
-    rows: dict[tuple[object, ...], Change] = {}
-    for change in changes:
-        row = rows.setdefault((change.kind, change.before, change.after, change.removed, change.by.kind, change.by.accessor), change)
-        if row is not change:
-            for field in ("node", "service", "id", "detail"):
-                if getattr(row, field) != getattr(change, field):
-                    row.ClearField(field)
-            row.count += change.count
-            row.instances += change.instances
-    return sorted(rows.values(), key=attrgetter("kind"))
+def _texts(effect: AnyEffect) -> tuple[str, str, str, str]:
+    """Returns the node, the service, the ID and the detail of a change."""
+    if isinstance(effect, KeyEffect):
+        detail = "prefix" if effect.is_prefix else "locked" if effect.locked else "released" if effect.released else ""
+        return "", "", _key_text(effect), detail
+    return effect.node, effect.service, effect.check_id or effect.service_id, effect.detail

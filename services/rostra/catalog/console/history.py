@@ -20,6 +20,8 @@ from rostra.v1 import console_pb2
 HOUR_MS: Final = 3_600_000
 DAY_MS: Final = 24 * HOUR_MS
 MAX_STEPS: Final = 240
+EFFECTS_PER_STEP: Final = 8
+"""Most effects are of other services, and cost less than a ``yield``."""
 MAX_ELECTION_MS: Final = 5000
 """A shorter time between two leaders is an ordinary election, which hardly delays a change of health."""
 
@@ -51,23 +53,24 @@ class ServiceHistory:
         self._term, self._last_entry_ns = state.applied_term, state.date_ns
         self._counts = self._current_counts(state)
         self._selected: dict[tuple[str, str], bool] = {}
-        """For each node and service name, whether its instances match the request and are visible to the caller."""
+        """For each node and spelling of the service, whether its instances match the request and are visible to the caller."""
         self._steps: list[HistoryPoint] = []
 
     def scan(self) -> Iterator[None]:
         """Computes the points, newest first, and downsamples them. Yields regularly, so that the caller can let other tasks run."""
         steps, counts, from_ns = self._steps, self._counts, self._from_ms * MILLISECOND_NS
-        for effect in reversed(self._effects):
+        for number, effect in enumerate(reversed(self._effects)):
             if effect.time_ns < from_ns:
                 break
             for name, service_id, before, after in effect.moves:
-                if self._is_selected(effect.node, name) and (not self._id or fold(service_id) == self._id):
+                if fold(name) == self._service and self._is_selected(effect.node, name) and self._id in ("", fold(service_id)):
                     time_ms = effect.time_ns // MILLISECOND_NS
                     if not steps or steps[-1].time_ms != time_ms:
                         steps.append(HistoryPoint(time_ms, tuple(counts)))
                     counts[after] -= 1
                     counts[before] += 1
-            yield
+            if number % EFFECTS_PER_STEP == 0:
+                yield
         if not steps or steps[-1].time_ms != self._from_ms:
             steps.append(HistoryPoint(self._from_ms, tuple(counts)))
         if len(steps) > MAX_STEPS:
@@ -113,7 +116,7 @@ class ServiceHistory:
     def _is_selected(self, node: str, service: str) -> bool:
         selected = self._selected.get((node, service))
         if selected is None:
-            selected = fold(service) == self._service and self._node in ("", fold(node)) and self._visibility.sees(node, service)
+            selected = self._node in ("", fold(node)) and self._visibility.sees(node, service)
             self._selected[node, service] = selected
         return selected
 

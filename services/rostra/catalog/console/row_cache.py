@@ -8,7 +8,7 @@ anything is counted.
 """
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from operator import itemgetter
 from typing import Final
 
@@ -60,22 +60,25 @@ class HealthRows:
         self._store: Store | None = None
         self._services: dict[str, _CachedRow[ServiceRow]] = {}
         self._nodes: dict[str, _CachedRow[NodeRow]] = {}
+        self._has_listed = False
+        """Whether a list of all services has been completed."""
         self._summary: CheckSummary | None = None
         """The unhealthy instances and change times of all services, from one pass over the checks. It speeds up the first list of services.
         If that request is cancelled halfway, the next one reuses it."""
         self._standings: dict[str, HealthSummary | None] = {}
         """The health of each node that the current computation has visited. None if the caller may not see the node."""
 
-    async def services(self) -> list[ServiceRow]:
-        """Returns the services, in no particular order. Names that differ only in case are one service, as for DNS."""
+    async def services(self, names: Iterable[str] | None = None) -> list[ServiceRow]:
+        """Returns all services, or those with these ``names``, in no particular order. Names that differ only in case are one service, as
+        for DNS."""
         async with self._lock:
             state, time_slice, current = self._start_pass(), TimeSlice(), {}
             as_of, index_of = state.applied_index, state.topics.of
             await self._transitions.update(state.changes)
-            if self._sees_all and not self._services:
+            if self._sees_all and names is None and not self._has_listed and self._summary is None:
                 self._summary = await CheckSummary.of(state, time_slice)
             summary = self._summary
-            for number, name in enumerate(list(state.store.name_uses)):
+            for number, name in enumerate(list(state.store.name_uses if names is None else names)):
                 if number % CHECK_EVERY == 0 and time_slice.is_over():
                     await time_slice.next()
                 key = fold(name)
@@ -86,7 +89,8 @@ class HealthRows:
                     row = await self._service(state.store, name, summary if is_summarized else None, time_slice)
                     cached = self._services[key] = _CachedRow(topic, as_of, row)
                 current[key] = cached
-            self._services, self._summary = current, None
+            if names is None:
+                self._services, self._summary, self._has_listed = current, None, True
             return [cached.row for cached in current.values() if cached.row is not None]
 
     async def nodes(self) -> list[NodeRow]:
@@ -108,6 +112,11 @@ class HealthRows:
                 current[key] = cached
             self._nodes = current
             return [cached.row for cached in current.values() if cached.row is not None]
+
+    def node(self, key: str) -> NodeRow | None:
+        """Returns the row of the node with this lowercase name, without its version. Returns None unless the caller sees such a node."""
+        store = self._state().store
+        return None if (node := store.nodes.get(key)) is None else self._node(store, key, node, "")
 
     async def transitions(self) -> Transitions:
         """Returns the last changes of all instances, including those that the caller may not see."""
@@ -132,7 +141,7 @@ class HealthRows:
             self._store = state.store
             self._services.clear()
             self._nodes.clear()
-            self._summary = None
+            self._summary, self._has_listed = None, False
         self._standings = {}
         return state
 

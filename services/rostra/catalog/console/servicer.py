@@ -218,10 +218,10 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
             raise BadRequest("a node is required", field="node")
         meta, caller = await self._read(request.header, request.read, HEALTH)
         rows, node = self._row_cache.of(caller, time.monotonic()), fold(request.node)
-        services = await rows.services()
-        is_failed = any(row.failed for row in await rows.nodes() if row.key == node)
         scan = instances(self._state.store, caller, rows, service=fold(request.service), node=node, service_id=fold(request.id))
-        impacts = impact_of([row async for row in scan], services)
+        on_node = [row async for row in scan]
+        impacts = impact_of(on_node, await rows.services(row.instance.service.name for row in on_node))
+        is_failed = (found := rows.node(node)) is not None and found.failed
         return console_pb2.GetNodeImpactResponse(meta=meta, services=map(impact_to_proto, impacts), failed=is_failed)
 
     @in_any_datacenter(ConsoleServiceStub)
