@@ -139,7 +139,7 @@ class Catalog:
     async def _store_access(self, listener: Listener) -> None:
         """The application discovers everything, and writes only its own keys, services, queries and events."""
         pools = self.pools
-        rules = [(kind, "", "read") for kind in ("node", "service", "agent")] + [("session", "", "write")]
+        rules = [(kind, "", "read") for kind in ("node", "service", "query", "agent")] + [("session", "", "write")]
         rules += [(kind, self.app, "write") for kind in ("key", "service", "query", "event", "node")]
         text = "\n".join(f'{kind}_prefix "{prefix}" {{ policy = "{policy}" }}' for kind, prefix, policy in rules)
         await self._create("policy", listener, "PUT /v1/acl/policy", [{"Name": self.app, "Rules": text}])

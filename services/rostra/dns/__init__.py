@@ -8,6 +8,7 @@ The modules, in the order in which a query passes through them:
 ``responder``      handles each message, synchronously or in a task; uses ``freshness``, ``rate_limit``, ``question_log`` and ``metrics``
 ``first_lookups``  decides which lookups of preloaded names wait for a read barrier
 ``absent_names``   proves from the preloaded lists that a name does not exist
+``absent_queries``  proves the same for prepared queries
 ``remote_routes``  routes a repeated query directly to the responder of its datacenter
 ``core``           builds the response to a message, without I/O
 ``shares``         limits the queries that wait for one recursor, one datacenter or prepared queries

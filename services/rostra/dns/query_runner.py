@@ -7,8 +7,10 @@ from typing import Final
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.queries import QueryClient, QueryResult, QuerySource
 from rostra.common.text.durations import parse_duration
+from rostra.dns.absent_queries import AbsentQueries
 from rostra.dns.core.query_results import NO_QUERIES, PreparedQueryResult, PreparedQueryResults
 from rostra.errors import BadRequest, NotFound, RostraError, Timeout
+from rostra.views.access.callers import TokenPermissions
 from rostra.views.query_results import QueryKey, QueryResults
 
 TIMEOUT_S: Final = 4.0
@@ -22,10 +24,17 @@ class QueryRunner:
     execution. In all methods, ``datacenter`` is empty for the agent's own."""
 
     def __init__(
-        self, queries: QueryClient, node: str, token: Callable[[], str] = lambda: "", catalog_version: Callable[[], object] = lambda: None
+        self,
+        queries: QueryClient,
+        node: str,
+        token: Callable[[], str] = lambda: "",
+        catalog_version: Callable[[], object] = lambda: None,
+        permissions: Callable[[], TokenPermissions | None] = lambda: None,
     ) -> None:
-        """``node`` is the agent's node name. ``token`` returns the ACL token that DNS uses. ``catalog_version`` is for ``QueryResults``."""
+        """``node`` is the agent's node name. ``token`` returns the ACL token that DNS uses, and ``permissions`` what it may do.
+        ``catalog_version`` is for ``QueryResults``."""
         self._results = QueryResults(queries, _for_dns, catalog_version)
+        self._absent = AbsentQueries(queries, permissions, catalog_version)
         self._node = node
         self._token = token
         self._running: dict[tuple[QueryKey, str], asyncio.Future[PreparedQueryResult | None]] = {}
@@ -33,7 +42,9 @@ class QueryRunner:
     def peek(self, datacenter: str, query: str) -> PreparedQueryResults:
         """Returns the result of the query if it is known to be current, otherwise no results."""
         known = self._results.peek(QueryKey(datacenter, query, self._token()))
-        return NO_QUERIES if known is None else {query: None if known.result is None else known.result.value}
+        if known is None:
+            return {query: None} if not datacenter and self._absent.is_absent(query) else NO_QUERIES
+        return {query: None if known.result is None else known.result.value}
 
     async def run(self, datacenter: str, query: str, client: str, *, may_be_stale: bool) -> PreparedQueryResult | None:
         """Executes a prepared query, and returns its result, or None if there is no such query.
@@ -80,6 +91,8 @@ class QueryRunner:
                     key, consistency, source=origin, without_outputs=True, allow_parent=True, timeout_s=EXECUTION_S
                 )
         except NotFound, BadRequest:  # the catalog refuses names that no query can have, and the ID of a template
+            if not key.datacenter:
+                await self._absent.count_miss(key.token)
             return None
         except TimeoutError:
             raise Timeout("the prepared query timed out") from None

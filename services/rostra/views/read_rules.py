@@ -26,6 +26,8 @@ MIN_NAMES: Final = 32
 """The node list is never subscribed for fewer distinct node names than this."""
 NODES_PER_NAME: Final = 8
 """One lookup at the server costs about as much as this many entries of the node list."""
+QUERIES_PER_MISS: Final = 64
+"""Executing an unknown prepared query costs about as much as this many entries of the list of queries."""
 MAX_WATCHED_SERVICES: Final = 2048
 """Maximum number of services that each get a view to evaluate a filter on the service list."""
 MAX_WATCHED_INSTANCES: Final = 5000
@@ -80,6 +82,11 @@ def key_fits_view(size: int) -> bool:
 def node_list_gets_view(names: int, population: int) -> bool:
     """Whether lookups of this many distinct nodes have cost more than the list of all nodes. ``population`` is the number of agents."""
     return names >= MIN_NAMES and names * NODES_PER_NAME >= population
+
+
+def misses_before_query_list(queries: int) -> int:
+    """Returns how many unknown names of prepared queries DNS must meet between two commits before it requests the list of all queries."""
+    return max(CATALOG_READS + 1, queries // QUERIES_PER_MISS)
 
 
 # Lists

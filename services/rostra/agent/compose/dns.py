@@ -51,7 +51,7 @@ def build(process: ProcessContext, members: GossipClient, views: Views) -> Dns:
         datacenters=LimitedDatacenters(views.datacenters, token) if has_acl else views.datacenters,
         distances=NodeDistances(process.identity.name, members),
         for_callers=Readers(LimitedReader(hub, hub.callers, TOKEN.get), LimitedDatacenters(views.datacenters, TOKEN.get)),
-        queries=QueryRunner(views.queries, process.identity.name, token, views.catalog_version),
+        queries=QueryRunner(views.queries, process.identity.name, token, views.catalog_version, permissions),
         ports=process.ports("dns"),
         knows_token=lambda: permissions() is not None,
         first_lookups=FirstLookups(hub) if _preloads(process) else None,

@@ -5,7 +5,7 @@ from functools import partial
 
 from rostra.catalog.store.tables import Table
 from rostra.catalog.store.undo import Journal
-from rostra.common.model.queries import PreparedQuery
+from rostra.common.model.queries import PreparedQuery, parents_of
 from rostra.common.model.rules import MAX_NAME_LENGTH
 from rostra.common.model.topics import QUERIES_TOPIC
 
@@ -31,7 +31,7 @@ class QueryTable(Table[str, PreparedQuery]):
         if old is not None:
             if self._by_name.get(old.name.lower()) == key:  # a corrupt backup can have a name twice
                 del self._by_name[old.name.lower()]
-            for parent in _parents_of(old.name):
+            for parent in parents_of(old.name):
                 self._parents[parent] -= 1
                 if not self._parents[parent]:
                     del self._parents[parent]
@@ -43,7 +43,7 @@ class QueryTable(Table[str, PreparedQuery]):
         if record is not None:
             if record.name or record.is_template:
                 self._by_name[record.name.lower()] = key
-            self._parents.update(_parents_of(record.name))
+            self._parents.update(parents_of(record.name))
             if record.session:
                 self._by_session.setdefault(record.session.lower(), set()).add(key)
         super().set(key, record)
@@ -68,8 +68,3 @@ class QueryTable(Table[str, PreparedQuery]):
     def bound_to(self, session: str) -> list[str]:
         """Returns the sorted keys of the queries that are deleted together with the session that has this lowercase ID."""
         return sorted(self._by_session.get(session, ()))
-
-
-def _parents_of(name: str) -> list[str]:
-    labels = name.lower().split(".")
-    return [".".join(labels[start:]) for start in range(1, len(labels))]

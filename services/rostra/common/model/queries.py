@@ -84,3 +84,9 @@ class RemoveQuery(Struct, frozen=True):
     """Removes a query."""
 
     id: str
+
+
+def parents_of(name: str) -> list[str]:
+    """Returns the lowercase DNS parents of a query's name: ``b.c`` and ``c`` for ``a.b.c``."""
+    labels = name.lower().split(".")
+    return [".".join(labels[start:]) for start in range(1, len(labels))]

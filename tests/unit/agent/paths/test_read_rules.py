@@ -48,6 +48,7 @@ def test_the_table_has_each_rule_with_its_figures():
         "key_gets_view": [first(rules.key_gets_view)],
         "key_fits_view": [last(rules.key_fits_view)],
         "node_list_gets_view": [names, last(lambda number: rules.node_list_gets_view(names, number * names))],
+        "misses_before_query_list": [rules.misses_before_query_list(0), 6400 // rules.misses_before_query_list(6400)],
         "list_gets_view": [
             first(lambda number: rules.list_gets_view(was_read=number > 1, is_very_large=False)),
             first(lambda number: rules.list_gets_view(was_read=True, is_very_large=True, waiting_reads=number)),
