@@ -12,21 +12,20 @@ docs/design/gateway.md#read-paths lists all paths.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable
+from collections.abc import AsyncIterator, Awaitable, Container
 from functools import partial
 from typing import Final
 
 from msgspec import field
 from msgspec.structs import replace
 
-from rostra.common.rpc.caller import TOKEN
 from rostra.common.tracing.steps import NO_STEP, SPANS, STEP, Step, is_recording
 from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, STATE_KEY, accept
-from rostra.gateway.api.base.route import Route, Version
-from rostra.gateway.http.compression import accepts_gzip, compressed
+from rostra.gateway.api.base.route import Route
 from rostra.gateway.http.response import HttpResponse, StreamedResponse
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.templates import KeyReadTemplate, ReadTemplate, template_of
+from rostra.gateway.server.last_responses import CacheMiss
 from rostra.gateway.server.refused_writes import log_refused_write
 from rostra.gateway.server.reply import ClientGone, ResponseWriter
 from rostra.gateway.server.request_log import StartedRequest
@@ -114,40 +113,30 @@ class RequestCycle(ResponseWriter):
             )
             if preset_response is not None:
                 self.send(preset_response)
-            elif route is not None and route.version is not None and self._start_versioned(route, route.version):
-                return
-            elif route is None or route.read is None or not self._start_without_task(route):
+            elif route is None or not ((route.read and self._start_without_task(route)) or self.resend_last_response()):
                 self.serve_in_task()
         except Exception as error:
             self.fail(error)
 
-    def _start_versioned(self, route: Route, version_of: Version) -> bool:
-        """Resends the route's last response if neither its version nor the token's permissions have changed. Otherwise runs the handler,
-        and caches its response. Returns False if the response cannot be cached."""
-        listener = self.listener
+    def resend_last_response(self, statuses: Container[int] | None = None) -> bool:
+        """Resends the route's last response if neither its version nor the token's permissions have changed. Otherwise returns False, and
+        the response is cached when it is sent. ``statuses`` are those to cache; by default, all that report a result."""
+        route = self.head.route
+        if route is None or route.version is None or (self._body and route.is_long(self._body)):
+            return False
         if self.trace and is_recording():  # a recorded trace must show the call to the service
             return False
-        unchecked = self.head.request(b"", self._protocol.peer)
-        if (version := version_of(unchecked)) is None or (request := listener.guard.admit_now(route, unchecked)) is None:
+        listener, unchecked = self.listener, self.head.request(bytes(self._body), self._protocol.peer)
+        if (version := route.version(unchecked)) is None or (request := listener.guard.admit_now(route, unchecked)) is None:
             return False
-        if (key := listener.router.response_key(self.head, request.secret)) is None:
+        if (key := listener.router.response_key(self.head, request)) is None:
             return False
         version = version, request.permissions
-        if (response := listener.last_responses.find(key, version)) is not None:
-            listener.defer(partial(self.send, response))
-        else:
-            self.send_later(partial(self._serve_and_cache, route, request.secret, key, version))
+        if (response := listener.last_responses.find(key, version)) is None:
+            self._miss = CacheMiss(key, version, request.secret, statuses or (200, *route.result_statuses))
+            return False
+        listener.defer(partial(self.send, response))
         return True
-
-    async def _serve_and_cache(self, route: Route, secret: str, key: object, version: object) -> HttpResponse | StreamedResponse:
-        response = await self._serve(may_block=False)
-        if TOKEN.get() != secret:  # the agent's default token was replaced before the task started
-            return response
-        if isinstance(response, HttpResponse) and (response.status == 200 or response.status in route.result_statuses):
-            if accepts_gzip(self.head.headers.get("accept-encoding", "")):
-                response = await compressed(response)
-            self.listener.last_responses.store(key, version, response)
-        return response
 
     def _start_without_task(self, route: Route) -> bool:
         """Starts the request as a view read or a small read. Returns False if it needs a task."""
@@ -257,6 +246,8 @@ class RequestCycle(ResponseWriter):
         request = head.request(b"" if self.streams_body else bytes(self._body), self._protocol.peer)
         if self.streams_body:
             request = replace(request, stream=self._body_parts())
+        if self._miss is not None and listener.guard.secret_of(request) != self._miss.secret:
+            self._miss = None  # the agent's default token was replaced before the task started
         return await listener.guard.act_for(head.route, request, partial(listener.router.serve, head, may_block=may_block))
 
     # Completion

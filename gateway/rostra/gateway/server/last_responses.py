@@ -6,7 +6,10 @@ service that hangs becomes unknown.
 
 import time
 from collections import OrderedDict
+from collections.abc import Container
 from typing import Final
+
+from msgspec import Struct
 
 from rostra.common.hints import SAVED_READS
 from rostra.gateway.http.response import HttpResponse
@@ -14,6 +17,15 @@ from rostra.gateway.http.response import HttpResponse
 MAX_BYTES: Final = 16 << 20
 KEY_BYTES: Final = 4096
 """Estimated memory for the URL, the token, the headers and the version of each entry."""
+
+
+class CacheMiss(Struct, frozen=True):
+    """A request whose response is to be stored, if it has one of the ``statuses`` and was read with the token ``secret``."""
+
+    key: object
+    version: object
+    secret: str
+    statuses: Container[int]
 
 
 class LastResponses:

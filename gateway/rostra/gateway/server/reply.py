@@ -21,6 +21,7 @@ from rostra.gateway.http.response import (
     error_response,
     with_request_id,
 )
+from rostra.gateway.server.last_responses import CacheMiss
 from rostra.gateway.server.listener import HttpListener
 from rostra.gateway.server.request_log import without_secrets
 from rostra.gateway.server.router import Head
@@ -69,6 +70,8 @@ class ResponseWriter(Struct, eq=False):
     trace: str = ""
     """The trace context of a traced request. Its ID is added to the response last, because many requests share the bytes of one
     response."""
+    _miss: CacheMiss | None = None
+    """Set if the response is to be cached as the route's last response. An error is never cached."""
     _task: asyncio.Task[None] | None = None
 
     def __repr__(self) -> str:
@@ -101,6 +104,7 @@ class ResponseWriter(Struct, eq=False):
     def fail(self, error: Exception) -> None:
         """Sends a ``RostraError`` as an error response. Any other exception is logged, and becomes a 500. If the response has already
         started, the connection is closed instead, so that an incomplete response does not look complete."""
+        self._miss = None
         if not isinstance(error, RostraError):
             fields = {"method": self.head.method, "path": without_secrets(self.head.path), **log_fields(self.trace)}
             log.error("request failed", exc_info=error, extra=fields)
@@ -120,6 +124,8 @@ class ResponseWriter(Struct, eq=False):
                 self.send_later(lambda: compressed(response))
                 return
             response = compressed_now(response)
+        if (miss := self._miss) is not None and response.status in miss.statuses:
+            self.listener.last_responses.store(miss.key, miss.version, response)
         headers = (*response.headers, *self.listener.rules.headers)
         response_head = encode_head(response.status, headers, self.listener.date.now(), LENGTH % len(response.body), self.connection)
         if self.head.method == "HEAD":  # its response has the length of the body, but not the body

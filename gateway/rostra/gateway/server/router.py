@@ -157,7 +157,7 @@ class Router:
                 self.templates[head.route.path, head.query, varying] = template
         return read
 
-    def response_key(self, head: Head, secret: str) -> object:
+    def response_key(self, head: Head, request: Request) -> object:
         """Returns the key under which requests share the last response of a route with a version. Returns None if this request is too long,
         has one of the ``UNSHARED_PARAMETERS``, or names another datacenter."""
         parameters = head.parameters
@@ -166,8 +166,8 @@ class Router:
         if "dc" in parameters and other_datacenter(parameters.get("dc"), self._datacenter):
             return None
         varying = (head.headers.get("accept"), *_read_header_values(head.headers))
-        size = len(head.url) + len(secret) + sum(map(len, filter(None, varying)))
-        return None if size > MAX_PREPARED_BYTES else (head.url, secret, varying)
+        size = len(head.url) + len(request.secret) + len(request.body) + sum(map(len, filter(None, varying)))
+        return None if size > MAX_PREPARED_BYTES else (head.method, head.url, request.secret, varying, request.body)
 
     def clear_caches(self) -> None:
         """Drops what earlier requests have prepared."""

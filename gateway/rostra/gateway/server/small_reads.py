@@ -11,7 +11,7 @@ Reads that turn out to be large, or are denied, fall back to a task.
 
 import asyncio
 import re
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Container, Coroutine, Sequence
 from functools import partial
 from itertools import chain, islice
 from typing import Any, Final, Protocol
@@ -62,6 +62,8 @@ class PendingRequest(Protocol):
     def fail(self, error: Exception) -> None: ...
 
     def serve_in_task(self) -> None: ...
+
+    def resend_last_response(self, statuses: Container[int]) -> bool: ...
 
 
 class _PendingKeyRead(Struct, frozen=True):
@@ -229,6 +231,10 @@ class SmallReads:
                 permissions.caller.require(Resource.KEY, Level.READ, rule_name(name))
             elif not permissions.caller.permissions[Resource.KEY].allows_all(rule_prefix(name), Level.READ):
                 return False
+        # A key that exists gets a view instead, which outlasts other commits. Keys that are read once would only evict other responses.
+        may_have_version = self._in_process is not None or self._read_hint() is not None
+        if may_have_version and cycle.resend_last_response((200, 404) if template.is_list else (404,)):
+            return True
         queue = (template.consistency, template.is_list)
         if (batch := self._next_batches.get(queue)) is None:
             batch = self._next_batches[queue] = {}

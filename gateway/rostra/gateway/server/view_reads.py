@@ -6,12 +6,14 @@ current views of its topics. A query is *due* when the response differs from the
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 
 from msgspec import Struct
 
 from rostra.common.model.consistency import Consistency
+from rostra.common.model.topics import Topic
 from rostra.errors import PermissionDenied, RostraError
 from rostra.gateway.http.response import KEEP_ALIVE
 from rostra.gateway.reads.parking import ParkedQuery
@@ -73,6 +75,10 @@ class ViewRead(Struct, eq=False):
     def prepared(self) -> tuple[Read, TokenPermissions]:
         """The read, and the permissions for which it was prepared."""
         return self._read, self._permissions
+
+    @property
+    def topics(self) -> Sequence[Topic]:
+        return self._read.topics
 
     @property
     def is_parked(self) -> bool:
@@ -201,7 +207,15 @@ class KeyViewRead(ViewRead, eq=False):
             self._fall_back()
 
     def serve_from_views(self, barrier: Barrier | None) -> None:
-        self._fall_back()
+        """Serves a request that shares its bytes with no other, such as one that closes its connection."""
+        read, reads, reading = self._read, self._reply.listener.reads, None
+        if self._permissions.is_current and self.shared_read is None:
+            with suppress(RostraError):  # too many topics are subscribed
+                reading = reads.reader.peek(read.topics, barrier)
+        if reading is not None and len(reading.views[0]) and reads.can_render_now(read, reading):
+            self._reply.send(reads.render(read, reading))
+        else:
+            self._fall_back()
 
     def fail(self, error: Exception) -> None:
         self._reply.fail(error)

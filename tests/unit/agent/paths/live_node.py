@@ -19,6 +19,7 @@ from rostra.config import load
 from rostra.gateway.server.cycle import RequestCycle
 from rostra.gateway.server.fast_path import FastPath
 from rostra.gateway.server.last_responses import LastResponses
+from rostra.gateway.server.small_reads import SmallReads
 from rostra.gateway.server.view_reads import KeyViewRead
 from tests.support.builders import context_for
 from tests.support.ports import free_port
@@ -32,7 +33,7 @@ LAYOUTS = {"one process": ["gossip,consensus,catalog,local,gateway"], "separate"
 PATHS = {
     "request bytes": (FastPath, "response"),
     "last response": (LastResponses, "find"),
-    "small read": (RequestCycle, "_start_small_read"),
+    "small read": (SmallReads, "start"),
     "key view": (KeyViewRead, "write"),
     "view": (RequestCycle, "_read_views"),
     "task": (RequestCycle, "_serve"),
@@ -93,8 +94,11 @@ class LiveNode:
 
     def _noting(self, name, method):
         def noted(*arguments, **options):
-            self.path = name
-            return method(*arguments, **options)
+            before, self.path = self.path, name
+            result = method(*arguments, **options)
+            if name == "last response" and result is None:
+                self.path = before if before == "small read" else ""
+            return result
 
         return noted
 

@@ -4,12 +4,15 @@ import asyncio
 import json
 import time
 from contextlib import asynccontextmanager, closing
+from functools import partial
 
 import pytest
+from msgspec.structs import replace
 
 from rostra.agent.upstream.datacenters import DatacenterViews
 from rostra.common.hints import COUNT_VALID_S
 from rostra.common.model.consistency import Consistency
+from rostra.common.role_clients.access import AccessClient
 from rostra.gateway.http.response import DateHeader
 from rostra.gateway.server.cycle import RequestCycle
 from rostra.local.servicer import AgentServicer
@@ -228,6 +231,94 @@ async def test_coordinates_show_an_update_of_this_gateway_at_once_and_any_other_
             update = {"Node": "n2", "Coord": {"Vec": [0.1] * 8, "Error": 1, "Height": height}}
             await (site if is_own_update else other).write("/v1/coordinate/update", update)
             assert (await site.json("/v1/coordinate/nodes"))[-1]["Coord"]["Height"] == height
+
+
+async def test_lists_of_keys_and_missing_keys_are_reused_until_the_next_write(monkeypatch):
+    targets = ("/v1/kv/app/?recurse", "/v1/kv/app/?keys", "/v1/kv/?keys&separator=/", "/v1/kv/app/none?recurse", "/v1/kv/app/a")
+    async with running("separate", monkeypatch) as site:
+        await site.write("/v1/kv/app/b", b"1")
+        await site.cache(*targets)
+        assert {await site.status(target, NARROW) for target in targets[::4]} <= {403, 404}
+        await site.write("/v1/kv/app/a", b"1")
+        assert await site.json(targets[1]) == ["app/a", "app/b"]
+        assert await site.status(targets[-1]) == 200
+        await site.cache(*targets[:-1])
+        assert [await site.is_reused(targets[-1]) for _ in range(5)] == [False] * 5, "a key that exists gets a view"
+
+
+async def test_a_key_that_is_polled_on_new_connections_is_read_from_its_view(monkeypatch):
+    async with running("separate", monkeypatch) as site:
+
+        async def needs_no_catalog(value):
+            site.node.path = ""
+            assert (await site.ask_once("/v1/kv/app/a?raw")).endswith(b"\r\n\r\n" + value)
+            return not site.node.path
+
+        for value in (b"first", b"second"):
+            await site.write("/v1/kv/app/a", value)
+            await until(partial(needs_no_catalog, value))
+        await site.write("/v1/kv/app/a", method="DELETE")
+        deleted = await site.client.ask("/v1/kv/app/a?consistent")
+        assert f"\r\nX-Consul-Index: {deleted.headers['X-Consul-Index']}\r\n".encode() in await site.ask_once("/v1/kv/app/a?raw")
+
+
+@in_each_layout
+async def test_a_request_with_a_body_is_reused_only_for_that_body_and_only_if_it_reads(layout, monkeypatch):
+    async with running(layout, monkeypatch) as site:
+
+        async def send(method, path, item, token=ROOT):
+            return json.loads((await site.client.ask(path, token, method=method, body=json.dumps([item]).encode())).body)
+
+        async def reused(request):
+            async def is_reused():
+                return await request() and site.node.path == REUSED
+
+            await until(is_reused)
+            return await request()
+
+        def txn(verb, key):
+            return send("PUT", "/v1/txn", {"KV": {"Verb": verb, "Key": key}})
+
+        def may_read(service):
+            return send("POST", "/v1/internal/acl/authorize", {"Resource": "service", "Segment": service, "Access": "read"}, NARROW)
+
+        for key in "baaa":
+            written = (await txn("set", key))["Results"]
+            assert site.node.path != REUSED
+        assert (await reused(lambda: txn("get", "a")))["Results"] == written
+        assert (await txn("get", "b"))["Results"][0]["KV"]["Key"] == "b"
+        await txn("delete", "a")
+        assert (await txn("get", "a"))["Errors"]
+
+        await site.status(BY_ID, NARROW)
+        assert (await reused(lambda: may_read("web")))[0]["Allow"]
+        assert not (await may_read("db"))[0]["Allow"]
+        site.node.hub.callers._forget(NARROW)  # as at its expiry
+        await may_read("web")
+        assert site.node.path != REUSED
+
+
+async def test_the_replication_status_is_reused_only_in_the_primary_datacenter(monkeypatch):
+    async with running("one process", monkeypatch) as site:
+        await site.cache("/v1/acl/replication")
+        status = AccessClient.replication
+
+        async def as_secondary(client):
+            return replace(await status(client), primary="dc0")
+
+        monkeypatch.setattr(AccessClient, "replication", as_secondary)
+        assert [await site.is_reused("/v1/acl/replication?pretty") for _ in range(3)] == [False] * 3
+
+
+async def test_services_by_node_metadata_are_reused_unless_the_read_may_be_stale(monkeypatch):
+    target = "/v1/catalog/services?node-meta=rack:a"
+    async with running("separate", monkeypatch) as site:
+        for rack, services in (("a", ["api"]), ("b", [])):
+            await site.cache(target)
+            node = {"Node": "n2", "Address": "10.0.0.2", "NodeMeta": {"rack": rack}, "Service": {"Service": "api"}}
+            await site.write("/v1/catalog/register", node)
+            assert list(await site.json(target)) == services
+        assert [await site.is_reused(f"{target}&stale") for _ in range(3)] == [False] * 3
 
 
 async def test_a_catalog_that_lags_or_is_silent_gives_no_version(monkeypatch):

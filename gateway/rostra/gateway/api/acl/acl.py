@@ -63,7 +63,8 @@ class AclEndpoints(AclEndpointGroup):
         by_name = partial(route, permissions=ACL_READ, version=self._versions.catalog)
         return [
             route("PUT", "/v1/acl/bootstrap", "Creates the first management token.", self.bootstrap, NO_PERMISSIONS, body=BootstrapBody),
-            route("GET", "/v1/acl/replication", "Shows the ACL replication status.", self.replication, NO_PERMISSIONS),
+            route("GET", "/v1/acl/replication", "Shows the ACL replication status.", self.replication, NO_PERMISSIONS,
+                  version=self._versions.catalog_and_token),
             by_name("GET", "/v1/acl/policy/name/{name}", "Shows a policy by name.", partial(self.get_by_name, AccessKind.POLICY)),
             by_name("GET", "/v1/acl/role/name/{name}", "Shows a role by name.", partial(self.get_by_name, AccessKind.ROLE)),
             *self._routes_of(AccessKind.TOKEN, "accessor", self.set_token, TokenBody, ("policy", "role", "authmethod", "servicename")),
@@ -72,7 +73,7 @@ class AclEndpoints(AclEndpointGroup):
             *self._routes_of(AccessKind.ROLE, "role", self.set_role, RoleBody, ("policy",)),
             *self._routes_of(AccessKind.AUTH_METHOD, "name", self.set_auth_method, AuthMethodBody),
             *self._routes_of(AccessKind.BINDING_RULE, "rule", self.set_binding_rule, BindingRuleBody, ("authmethod",)),
-        ]
+        ]  # fmt: skip
 
     def _routes_of(self, kind: AccessKind, name: str, write: Handler, body: type[Body], filters: Sequence[str] = ()) -> Sequence[Route]:
         """Returns the routes for one kind of record. ``name`` is the name of the path parameter that holds the ID."""
@@ -98,7 +99,9 @@ class AclEndpoints(AclEndpointGroup):
         return self._json(request, token_record(token, is_bootstrap=True))
 
     async def replication(self, request: Request) -> HttpResponse:
-        return self._json(request, replication_record(await refused_as_in_consul(self._acl_client(request).replication())))
+        """The status in a secondary datacenter changes without a commit, so that response expires immediately."""
+        found = await refused_as_in_consul(self._acl_client(request).replication())
+        return replace(self._json(request, replication_record(found)), expires_ns=1 if found.primary else 0)
 
     async def set_token(self, request: Request) -> HttpResponse:
         """Creates, changes or clones a token."""

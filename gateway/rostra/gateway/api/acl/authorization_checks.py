@@ -90,9 +90,10 @@ class AuthorizationEndpoints(AclEndpointGroup):
     def routes(self, table: Table) -> Sequence[Route]:
         route = partial(Route, permissions=NO_PERMISSIONS, parameters=("dc",), is_read_only=True)
         return [
-            route("POST", "/v1/internal/acl/authorize", "Checks the token's permissions.", self.authorize, body=QuestionBody, is_list=True),
+            route("POST", "/v1/internal/acl/authorize", "Checks the token's permissions.", self.authorize, body=QuestionBody, is_list=True,
+                  version=self._versions.catalog_and_token),
             route("PUT", "/v1/acl/explain", "Explains what a token may do with a request.", partial(self.explain, table), body=ExplainBody),
-        ]
+        ]  # fmt: skip
 
     async def authorize(self, request: Request) -> HttpResponse:
         """Runs the authorization checks in the body against the request's token."""

@@ -83,7 +83,8 @@ class Route(Struct, frozen=True):
     for routes that write to the servers only at some gateways."""
     version: Version | None = None
     """What the response depends on, usually a method of ``Versions``. While it stays the same, the last response is reused for the same
-    URL, token and permissions. The handler must then not use the client's address, or headers other than those in ``response_key``."""
+    URL, body, token and permissions. The handler must then not use the client's address, or headers other than those in ``response_key``.
+    If the route has ``read`` too, this applies only to small reads of keys, and to requests that need a task."""
     read_view: Callable[[Request], Read | None] | None = None
     """Prepares the read of a key from a view, which is used once the key is requested repeatedly."""
     is_trivial: bool = False
@@ -135,7 +136,7 @@ class Route(Struct, frozen=True):
         """``responses``, or its default."""
         return self.responses or (JSON_ONLY if self.method == "GET" else ())
 
-    def is_long(self, body: bytes) -> bool:
+    def is_long(self, body: bytes | bytearray) -> bool:
         """Whether decoding this body may take so long that the request must first wait for a time slice
         (``rostra.common.loop.time_slices``). The handler must not await anything between getting the slice and decoding."""
         return self.body is not None and len(body) > SHORT_BODY_BYTES

@@ -3,6 +3,7 @@
 from rostra.common.hints import CHECKS, EVENTS
 from rostra.gateway.api.base.upstreams import Backends
 from rostra.gateway.http.request import Request
+from rostra.gateway.http.request_token import token_in
 
 
 class Versions:
@@ -43,3 +44,10 @@ class Versions:
         """Everything in this server's catalog, including the token's permissions. It is known only while that catalog has every
         acknowledged write."""
         return self._backends.catalog_version()
+
+    def catalog_and_token(self, request: Request) -> object:
+        """Like ``catalog``, for a route that needs no permission but a valid token, because a token expires without a commit. It is known
+        only if another request has resolved the token."""
+        secret, callers = token_in(request.parameters, request.headers), self._backends.callers
+        permissions = callers.cached_permissions(secret) if secret and callers is not None else None
+        return None if permissions is None or (catalog := self.catalog(request)) is None else (catalog, permissions)

@@ -60,7 +60,7 @@ class CatalogRoutes(EndpointGroup):
             self.route("/v1/catalog/nodes", "Lists the nodes.", CatalogReads.nodes, (SEE_NODES,), meta_near, checks=(check_partition,)),
             Route("GET", "/v1/catalog/services", "Lists the services with their tags.", self.services, (SEE_SERVICES,),
                   (*READ_PARAMETERS, "node-meta", "cached"), partial(self.read, CatalogReads.services_read), checks=TENANCY_CHECKS,
-                  rated=RateLimiting.UNLESS_CACHED),
+                  rated=RateLimiting.UNLESS_CACHED, version=self._services_version),
             self.route("/v1/catalog/service/{service}", "Lists the instances of a service.", CatalogReads.service,
                        (one_service, SEE_NODES), ("tag", *meta_near, "cached")),
             self.route("/v1/catalog/node/{node}", "Shows a node with its services.", CatalogReads.node, (one_node, SEE_SERVICES)),
@@ -76,6 +76,12 @@ class CatalogRoutes(EndpointGroup):
         ]  # fmt: skip
         # A token's permissions filter all discovery topics in the same way, so one topic kind identifies the tokens that can share a read.
         return [replace(route, parameters=(*route.parameters, "filter"), read_shared_by=TopicKind.SERVICE) for route in routes]
+
+    def _services_version(self, request: Request) -> object:
+        """For conditions on nodes, whose cost grows with the catalog. Reads that may be stale keep using views, to work in an outage."""
+        parameters = request.parameters
+        may_be_stale = self._settings.discovery_max_stale_s or any(name in parameters for name in ("stale", "max_stale", "cached"))
+        return self._versions.catalog(request) if "node-meta" in parameters and not may_be_stale else None
 
     def route(
         self,

@@ -47,7 +47,7 @@ class KeyEndpoints(EndpointGroup):
                   (*READ_PARAMETERS, "raw", "recurse", "keys", "separator", "start-after", "limit"), self.read,
                   permissions_if=(lambda request: is_list(request.parameters),
                                   (Requirement(Resource.KEY, READ, On.PATH_PREFIX, hides=True),)),
-                  responses=(JSON_TYPE, TEXT_TYPE), read_view=partial(self._catalog.read, watched.keys)),
+                  responses=(JSON_TYPE, TEXT_TYPE), read_view=partial(self._catalog.read, watched.keys), version=self._versions.catalog),
             write("PUT", "/v1/kv/{key}", "Writes a key. The body is the value.", put.handle, write_key,
                   ("dc", "flags", "cas", "acquire", "release"), body_type=PAYLOAD_TYPE,
                   body_limit=lambda limits: BodyLimit(limits.value_bytes, "kv_max_value_size")),

@@ -1,7 +1,7 @@
 """``/v1/txn``: https://developer.hashicorp.com/consul/api-docs/txn"""
 
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from typing import Final
 
 import msgspec
@@ -13,7 +13,7 @@ from rostra.common.model.catalog import Check, Node, Service
 from rostra.common.model.consistency import Contact
 from rostra.common.model.key_rules import find_errors
 from rostra.common.model.keys import KeyValue, OperationError, TransactionResult
-from rostra.errors import BadRequest
+from rostra.errors import BadRequest, RostraError
 from rostra.gateway.api.base.endpoint_group import EndpointGroup
 from rostra.gateway.api.base.permissions import WRITE, WRITE_NODE, WRITE_SERVICE, On, Requirement
 from rostra.gateway.api.base.route import JSON_ONLY, Route
@@ -41,8 +41,15 @@ class TransactionEndpoint(EndpointGroup):
         return [
             Route("PUT", "/v1/txn", "Applies several operations atomically.", self.apply, permissions, ("dc", "stale", "consistent"),
                   body=OperationBody, is_list=True, body_limit=lambda limits: BodyLimit(limits.transaction_bytes, "txn_max_req_len"),
-                  responses=JSON_ONLY, result_statuses={409: "An operation failed, and nothing was changed."}),
+                  responses=JSON_ONLY, result_statuses={409: "An operation failed, and nothing was changed."}, version=self._version),
         ]  # fmt: skip
+
+    def _version(self, request: Request) -> object:
+        """Only a transaction that does not write has a version."""
+        with suppress(RostraError):  # the handler reports it, after the token is checked
+            if parse_transaction(request.body).only_reads:
+                return self._versions.catalog(request)
+        return None
 
     async def apply(self, request: Request) -> HttpResponse | StreamedResponse:
         options, datacenter = self._options(request), self._remote_datacenter(request)
