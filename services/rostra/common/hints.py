@@ -74,7 +74,9 @@ _SLOTS_OFFSET: Final = 48
 _SLOT_BYTES: Final = 8
 """A slot counts the changes of the subjects with the same hash. It is one aligned machine word, so a read of it is not torn."""
 _SLOTS: Final = 499
-_PAGE_BYTES: Final = _SLOTS_OFFSET + _SLOTS * _SLOT_BYTES
+_ONLY_KEYS_OFFSET: Final = _SLOTS_OFFSET + _SLOTS * _SLOT_BYTES
+"""The number here has the read index in its scope, so a reader never combines it with another one."""
+_PAGE_BYTES: Final = _ONLY_KEYS_OFFSET + _NUMBER.size
 _CLOCK: Final = struct.Struct("=d")
 _ID_DIGITS: Final = 7
 """A socket's name is the role's initial and this many digits of the process ID. Its path then fits wherever ``consensus.sock`` does."""
@@ -112,17 +114,18 @@ class Hint(Part):
         self._publishers = publishers
         self._path = directory and _socket_path(directory, role, self.process_id)
         self._node_id = node_id
-        self._last = 0, 0.0, ""
+        self._last = 0, 0.0, "", 0
         self._page: mmap.mmap | bytearray = bytearray(_PAGE_BYTES)
         self._count = 1
         self._shared: tuple[socket.socket, list[int]] | None = None
         self._resources = ExitStack()
         publishers.listeners += (lambda: self.publish(*self._last), self._publish_count)
 
-    def publish(self, number: int, deadline: float, scope: str) -> None:
+    def publish(self, number: int, deadline: float, scope: str, only_keys_after: int = 0) -> None:
         """Publishes a read index, valid until ``deadline`` on the ``uptime_s`` clock, for readers that expect the same ``scope``. The
-        number 0 withdraws it."""
-        self._last = number, deadline, scope
+        number 0 withdraws it. The entries after the index ``only_keys_after`` write nothing but keys; 0 if that is unknown."""
+        self._last = number, deadline, scope, only_keys_after
+        self._write(_ONLY_KEYS_OFFSET, only_keys_after, deadline, f"{scope}/{number}")
         self._write(_INDEX_OFFSET, number, deadline, scope)
 
     def count_change(self, *subjects: str) -> None:
@@ -266,6 +269,14 @@ class HintReader(_PageReader):
             return None
         page.memory[_READ_COUNT_OFFSET] = min(page.memory[_READ_COUNT_OFFSET] + 1, 255)
         return page, number
+
+    def has_only_key_writes(self, earlier: HintValue, later: HintValue, scope: str) -> bool:
+        """Whether nothing but keys was written between two values of the hint. Returns False if ``later`` is no longer current, and for
+        the page of version 0.12."""
+        page = self._page
+        if page is None or not (earlier[0] is later[0] is page) or len(page.memory) < _PAGE_BYTES:
+            return False
+        return 0 < page.number(_ONLY_KEYS_OFFSET, f"{scope}/{later[1]}") <= earlier[1] <= later[1]
 
 
 class CountReader(_PageReader):

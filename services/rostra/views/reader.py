@@ -6,7 +6,7 @@ for a leader. A *one-shot read* fetches one service or node without subscribing 
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Protocol
 
 from msgspec import Struct
@@ -97,9 +97,10 @@ class BarrierReader(Reader, Protocol):
         that there is no leader, this method raises ``NoLeader`` immediately."""
         ...
 
-    def immediate_barrier(self, consistency: Consistency, requests: int) -> Barrier | None:
+    def immediate_barrier(self, consistency: Consistency, requests: int, topics: Iterable[Topic] | None = None) -> Barrier | None:
         """Returns a barrier for reads that have already arrived, if that needs neither another server nor a turn of the event loop.
-        Otherwise returns None; call ``barrier`` then. ``requests`` is the number of these reads, for the metrics."""
+        Otherwise returns None; call ``barrier`` then. ``requests`` is the number of these reads, for the metrics. If
+        ``topics`` are given, the barrier is valid only for these."""
         ...
 
     def peek(self, topics: Sequence[Topic], barrier: Barrier | None = None) -> Reading | None:

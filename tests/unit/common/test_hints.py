@@ -78,6 +78,19 @@ async def test_a_reader_gets_only_a_valid_number(directory):
         assert reader.mark("cluster") is None, "a torn write"
 
 
+async def test_a_run_of_key_writes_counts_only_with_its_own_read_index(directory):
+    reader = HintReader("consensus", directory, listing(FIRST))
+    async with owner(directory) as hint:
+        earlier = page, _ = await first_mark(reader)
+        for only_keys_after, expected in [(0, False), (8, False), (7, True), (3, True)]:
+            hint.publish(9, math.inf, "cluster", only_keys_after)
+            assert reader.has_only_key_writes(earlier, (page, 9), "cluster") == expected
+        assert not reader.has_only_key_writes(earlier, (page, 10), "cluster")
+        assert not reader.has_only_key_writes(earlier, (page, 9), "other")
+        assert not reader.has_only_key_writes(("another page", 7), (page, 9), "cluster")
+        assert not reader.has_only_key_writes((page, 11), (page, 9), "cluster")
+
+
 async def test_a_count_changes_with_its_subjects(directory):
     reader = CountReader("consensus", directory, listing(FIRST), "node")
     async with owner(directory) as hint:
@@ -123,10 +136,12 @@ async def test_the_page_of_version_0_12_has_a_read_index_but_no_count(directory,
     monkeypatch.setattr(hints.Hint, "_publish_count", lambda _: None)
     monkeypatch.setattr(hints.os, "write", lambda file, _: write(file, page))
     async with owner(directory) as hint:
-        assert (await first_mark(HintReader("consensus", directory, listing(FIRST))))[1] == 7
+        mark = await first_mark(of_index := HintReader("consensus", directory, listing(FIRST)))
+        assert (mark[1], of_index.has_only_key_writes(mark, mark, "cluster")) == (7, False)
         reader = CountReader("consensus", directory, listing(FIRST), "cluster")
         await until(reader._current_page)
         assert reader.mark() is None
+        hint._page = bytearray(hints._PAGE_BYTES)
         hint.publish(7, math.inf, "cluster")
         assert hint._page[:20] == page[:20], "the layout that readers of 0.12 expect"
 

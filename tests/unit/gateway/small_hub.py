@@ -133,7 +133,7 @@ class SmallHub:
     def read_once(self, topic, on_done, consistency=Consistency.STALE) -> bool:
         return False
 
-    def immediate_barrier(self, consistency: Consistency, requests: int) -> Barrier | None:
+    def immediate_barrier(self, consistency: Consistency, requests: int, topics=None) -> Barrier | None:
         if not self.knows_at_once or not self.leader:
             return None
         self.barriers += 1

@@ -7,10 +7,11 @@ the hub shares among all reads.
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from rostra.common.model.consistency import Consistency
+from rostra.common.model.topics import Topic
 from rostra.errors import RostraError
 from rostra.gateway.reads.read import Read
 from rostra.views.barriers import Barrier
@@ -22,6 +23,9 @@ class BatchedRequest(Protocol):
 
     @property
     def shared_read(self) -> Read | None: ...
+
+    @property
+    def topics(self) -> Sequence[Topic]: ...
 
     def write(self, encoded: bytes) -> None: ...
 
@@ -51,7 +55,7 @@ class ReadBatch:
 
     def _close(self) -> None:
         batch, self._open_batch = self._open_batch, []
-        barrier = self._reader.immediate_barrier(self._consistency, len(batch))
+        barrier = self._reader.immediate_barrier(self._consistency, len(batch), (topic for request in batch for topic in request.topics))
         if barrier is None:
             self._await_barrier(batch)
         else:

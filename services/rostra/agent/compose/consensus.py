@@ -13,7 +13,7 @@ from rostra.agent.context import ProcessContext, Service
 from rostra.agent.process import Role
 from rostra.common.listener.refused_peers import RefusedPeers
 from rostra.common.model.addresses import host_port
-from rostra.common.model.commands import check_proposal
+from rostra.common.model.commands import check_proposal, is_key_write
 from rostra.common.model.consensus import InProcessLog
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.handlers import Handlers
@@ -70,6 +70,7 @@ def _build_on_raft(process: ProcessContext, members: GossipClient) -> tuple[Cons
         snapshot_interval_s=settings.server.raft_snapshot_interval_s,
         trailing_logs=settings.server.raft_trailing_logs,
         check_command=check_proposal,
+        is_key_write=is_key_write,
         remembered_cluster=process.wiring.cluster,
     )
     # The hint is a change counter that a gateway in another process reads from shared memory.

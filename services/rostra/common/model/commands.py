@@ -256,6 +256,14 @@ def check_proposal(data: bytes) -> None:
         raise BadRequest("the proposal is not a command that this version supports", field="data")
 
 
+def is_key_write(data: bytes) -> bool:
+    """Whether an encoded command is an operation on one key or prefix, and so changes no other kind of record."""
+    try:
+        return command_pb2.Command.FromString(data).HasField("key")
+    except DecodeError:
+        return False
+
+
 def level_of(message: command_pb2.Command) -> int:
     """Returns the highest level of the command's type, of its parts, and of the fields that are set in it."""
     field = message.WhichOneof("kind") or ""

@@ -124,6 +124,10 @@ class Log:
             return self._cache[low - self._cache_start : high - self._cache_start]
         return self._reader.entries(low, min(high, self._cache_start))
 
+    def cached(self, low: int, high: int) -> list[Entry] | None:
+        """Returns the entries ``low <= index < high``, or None unless all are in memory."""
+        return self.slice(low, high) if low >= max(self._cache_start, self.first_index) else None
+
     def append(self, entries: Sequence[Entry]) -> None:
         """Adds entries after the last one."""
         assert entries[0].index == self.last_index + 1

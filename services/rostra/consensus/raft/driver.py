@@ -35,6 +35,7 @@ from rostra.consensus.core.raft import Core, Role
 from rostra.consensus.core.ready import Options, Ready
 from rostra.consensus.core.timing import Timing
 from rostra.consensus.peers.transport import NoTransport, Transport
+from rostra.consensus.raft.key_writes import KeyWrites
 from rostra.consensus.raft.proposer import Proposer
 from rostra.consensus.raft.reads import ReadBatches
 from rostra.consensus.raft.state_machines import StateMachines
@@ -76,6 +77,7 @@ class Consensus:
         clock: Callable[[], float] = uptime_s,
         wall_ns: Callable[[], int] = time.time_ns,
         hint: Hint | None = None,
+        is_key_write: Callable[[bytes], bool] = lambda _: False,
     ) -> None:
         self._store = store
         self._snapshots = snapshots
@@ -118,6 +120,7 @@ class Consensus:
         """The core's values at the last ``_update_leadership``, to detect a change."""
         self._last_contradiction = ""
         self._hint = hint
+        self._key_writes = KeyWrites(is_key_write)
 
     # -- start and stop ----------------------------------------------------------------------------------------------
 
@@ -280,9 +283,11 @@ class Consensus:
         """Publishes the hint. Call it after the core has changed, and before a message or a delivered entry reveals the change. Otherwise
         another process could read at an index from before an acknowledged write."""
         if self._hint is not None:
-            index, deadline = self.core.read_hint(self._hint.take_reads())
+            now, reads = self._clock(), self._hint.take_reads()
+            index, deadline = self.core.read_hint(reads)
             scope = read_scope(self.core.cluster_id, self._hint.process_id)
-            self._hint.publish(0 if self._stopped else index, min(deadline, self._clock() + MAX_HINT_VALIDITY_S), scope)
+            only_keys_after = self._key_writes.start_of_run(self.core.log, index, now, has_readers=bool(reads))
+            self._hint.publish(0 if self._stopped else index, min(deadline, now + MAX_HINT_VALIDITY_S), scope, only_keys_after)
 
     def _perform(self, ready: Ready, now: float) -> None:
         self.publish_hint()

@@ -63,6 +63,7 @@ class ConsensusSettings(Struct, frozen=True):
     - ``searches_first``: with ``expect`` 1, the server first searches gossip for an existing cluster.
     - ``first_index``: the first log index of a cluster that this server starts or proposes.
     - ``primary_grace_s``: a leader without a state machine hands over leadership after this time.
+    - ``is_key_write``: whether a command changes nothing but keys, for the hint.
     - ``check_command``: raises ``BadRequest`` for bytes from outside the process that the state machine could not apply. Once such bytes
       are committed, nothing can remove them from the log.
     """
@@ -80,6 +81,7 @@ class ConsensusSettings(Struct, frozen=True):
     trailing_logs: int = 10_240
     primary_grace_s: float = 2.0
     check_command: CheckCommand = accept_any
+    is_key_write: Callable[[bytes], bool] = lambda _: False
     remembered_cluster: Callable[[], str] = str
     """Returns the ID of the cluster that gossip remembers for this server, or an empty string."""
 
@@ -120,6 +122,7 @@ class ConsensusRole:
                 primary_grace_s=settings.primary_grace_s,
             ),
             random=rng,
+            is_key_write=settings.is_key_write,
             hint=hint,
         )
         self._peers.cluster_id = lambda: self.consensus.core.cluster_id

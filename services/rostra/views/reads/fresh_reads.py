@@ -37,7 +37,7 @@ class FreshReads:
         deadline = self._loop.time() + (self._stream.barriers.hold_s if timeout_s is None else timeout_s)
         if timeout_s is None:
             # The usual path needs no timer: the hold time of the batch applies to this request.
-            barrier = self._stream.immediate_barrier(consistency, 1) or await asyncio.shield(self._stream.barrier(consistency))
+            barrier = self._stream.immediate_barrier(consistency, 1, topics) or await asyncio.shield(self._stream.barrier(consistency))
             return self._views.peek(topics, barrier) or await self._wait_until_covered(
                 topics, consistency, default_time_limit(self._stream, topics, deadline), barrier
             )

@@ -19,7 +19,7 @@ import logging
 import math
 import random
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import cached_property
 from typing import Any
 
@@ -31,7 +31,7 @@ from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.log_position import Relation
 from rostra.common.model.servers import Datacenter
-from rostra.common.model.topics import NAMED
+from rostra.common.model.topics import KEY_KINDS, NAMED, Topic
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, WatchProgress, WatchStream
 from rostra.common.role_clients.messages import (
     REPORT_S,
@@ -228,9 +228,9 @@ class WatchDriver:
         """Whether reads have found an outage, and it has lasted for ``hold_s``. A request with this hold time must then not wait."""
         return self.barriers.leaderless and self._loop.time() >= self.barriers.outage_since + hold_s
 
-    def immediate_barrier(self, consistency: Consistency, requests: int) -> Barrier | None:
+    def immediate_barrier(self, consistency: Consistency, requests: int, topics: Iterable[Topic] | None = None) -> Barrier | None:
         """Returns a barrier for ``requests`` reads that have already arrived, if that needs no message: the catalog is in this process, or
-        the hint is unchanged since the last barrier. Otherwise returns None."""
+        the hint shows that the last barrier still covers the ``topics``. Otherwise returns None."""
         # A barrier would not cover the node and service lists before they are live. With a lagging server, the barrier may reveal a
         # rollback, which must close the stream. Tokens that are being requested again after a failover (``renewing``) may have changed.
         if (
@@ -245,15 +245,27 @@ class WatchDriver:
             metrics.count_request()
             self._count(consistency, requests)
             self._mark_fresh(barrier.index)
-        elif consistency is Consistency.DEFAULT and self._reusable is not None and self._reusable[0] == self.read_hint():
+        elif consistency is Consistency.DEFAULT and self._reusable is not None and self._is_unchanged(self._reusable[0], topics):
             barrier = self._reusable[1]
             self._tallies[consistency].saved_reads += requests
             self._mark_fresh(barrier.index)
         return barrier
 
+    def _is_unchanged(self, mark: HintValue, topics: Iterable[Topic] | None) -> bool:
+        """Whether nothing that can change the ``topics`` was committed since the hint was ``mark``. None stands for all topics."""
+        if (current := self.read_hint()) == mark:
+            return True
+        if self._hint is None or current is None or topics is None or any(topic.kind in KEY_KINDS for topic in topics):
+            return False
+        return self._hint.has_only_key_writes(mark, current, self._hint_scope)
+
     def read_hint(self) -> HintValue | None:
         """Returns the read index that consensus publishes on this host."""
-        return None if self._hint is None else self._hint.mark(read_scope(self.subscriptions.cluster_id, self._contact.consensus_process))
+        return None if self._hint is None else self._hint.mark(self._hint_scope)
+
+    @property
+    def _hint_scope(self) -> str:
+        return read_scope(self.subscriptions.cluster_id, self._contact.consensus_process)
 
     def is_reporting(self) -> bool:
         """Whether the server has sent a heartbeat recently, so that it does not hang. The caller counts as a request, because an idle hub

@@ -22,7 +22,7 @@ class Reader:
         self.arrived: list[str] = []
         self.served: list[list[str]] = []
 
-    def immediate_barrier(self, consistency: Consistency, requests: int) -> Barrier | None:
+    def immediate_barrier(self, consistency: Consistency, requests: int, topics=None) -> Barrier | None:
         self.served.append(list(self.arrived))
         assert consistency is Consistency.DEFAULT
         assert requests == len(self.arrived) - sum(map(len, self.served[:-1]))
