@@ -1,10 +1,13 @@
-"""Imports modules lazily, when a running agent first needs them (docs/design/processes.md#what-a-process-loads).
+"""Imports modules lazily, when a running agent first needs them.
 
 ``load`` imports them in a thread, because the event loop must not wait for a file. Await it before the first use of a ``lazy import``,
 unless that use is during the start or in a thread.
 
 Such an import can fail: the process may be out of file descriptors, or the package may have been upgraded since it started. The caller then
 gets ``Unavailable``, and the next use tries again.
+
+To avoid mixing versions, an import hook refuses to load rostra modules after ``version.py`` has changed on disk. It does not cover
+third-party libraries.
 """
 
 import os

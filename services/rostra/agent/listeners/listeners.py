@@ -1,4 +1,4 @@
-"""Builds the internal gRPC listeners, and decides how each authenticates its callers (docs/design/listeners.md).
+"""Builds the internal gRPC listeners, and decides how each authenticates its callers (docs/design/access-control.md#grpc-listeners).
 
 The *server port* (8300) serves other nodes. *Role listeners* (unix sockets and ``-grpc-addr``) serve the node's other processes.
 ``rostra.common.listener.who_may_call`` lists the methods that each offers.
@@ -8,6 +8,9 @@ secret *ticket*. A *link* is another cluster that may read this one, and its for
 *standing* is its ``PeerStatus``; ``FOR_NOW`` accepts it provisionally. A *replica* is a DNS or gateway process without a node. A
 ``node_key`` is the private key that all processes of one server share. A listener's ``Recipient`` describes this process, so that calls
 meant for another one are refused.
+
+With admission, at a role listener, a client's certificate may read only gossip's members and coordinates, not its events, because replicas
+have such certificates too.
 """
 
 import logging

@@ -1,4 +1,4 @@
-"""The route along which requests are forwarded over a link (docs/design/links.md#routing-views-and-failover).
+"""The route along which requests are forwarded over a link.
 
 A link lets this cluster read another one, its provider, as if that were a datacenter with the link's name. ``LinkRoute`` extends
 ``DatacenterRoute``, which chooses the server. It translates between the link's name and the provider's own datacenter name, and fails fast
@@ -7,6 +7,8 @@ when the link is down or revoked.
 Each server sends periodic *reports* to the provider, which renew the link's certificate and reveal a revocation (the state ``REFUSED``).
 The link's *generation* changes with its certificate and trusted CAs. ``member`` is the link's name at the provider, and ``datacenter`` the
 provider's own name.
+
+Query results and page keys get the link's name; otherwise SRV targets could name the reader's nodes.
 """
 
 import asyncio

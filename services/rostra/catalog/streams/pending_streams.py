@@ -1,8 +1,11 @@
-"""The queue in which new Watch streams wait until the server accepts them with its Hello (docs/design/failover.md).
+"""The queue in which new Watch streams wait until the server accepts them with its Hello.
 
 When a server fails, all its agents connect to the other servers. Each new stream costs a few milliseconds on the event loop that also runs
 Raft, so streams are accepted one at a time, whenever the loop is idle. A busy server sends its Hello late, and agents that have an
 alternative then choose another server.
+
+gRPC completes the TLS handshake before rostra sees a stream, so the queue cannot throttle handshakes. In a large fleet, idle hubs therefore
+wait a random delay before failing over.
 """
 
 import asyncio

@@ -1,7 +1,10 @@
-"""Distinguishes a client that reads slowly from one that has stopped reading (docs/design/gateway.md#slow-clients).
+"""Distinguishes a client that reads slowly from one that has stopped reading.
 
 The transport's buffer size is not enough. The kernel buffers megabytes and accepts more only after a large part is sent, and a TLS
 transport does not report the bytes that it has passed to the transport below it.
+
+A response has no total time limit. TCP shows progress only when the client's receive window reopens, so a client that reads only a few
+bytes at a time looks stalled.
 """
 
 import asyncio
