@@ -133,9 +133,8 @@ class RequestCycle(ResponseWriter):
             return False
         if (key := listener.router.response_key(self.head, request)) is None:
             return False
-        version = version, request.permissions
-        if (response := listener.last_responses.find(key, version)) is None:
-            self._miss = CacheMiss(key, version, request.secret, statuses or (200, *route.result_statuses))
+        if (response := listener.last_responses.find(key, (version, request.permissions))) is None:
+            self._miss = CacheMiss(key, version, partial(route.version, unchecked), request, statuses or (200, *route.result_statuses))
             return False
         listener.defer(partial(self.send, response))
         return True
@@ -248,7 +247,7 @@ class RequestCycle(ResponseWriter):
         request = head.request(b"" if self.streams_body else bytes(self._body), self._protocol.peer)
         if self.streams_body:
             request = replace(request, stream=self._body_parts())
-        if self._miss is not None and listener.guard.secret_of(request) != self._miss.secret:
+        if self._miss is not None and listener.guard.secret_of(request) != self._miss.request.secret:
             self._miss = None  # the agent's default token was replaced before the task started
         return await listener.guard.act_for(head.route, request, partial(listener.router.serve, head, may_block=may_block))
 

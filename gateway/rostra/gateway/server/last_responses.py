@@ -6,12 +6,13 @@ service that hangs becomes unknown.
 
 import time
 from collections import OrderedDict
-from collections.abc import Container
+from collections.abc import Callable, Container
 from typing import Final
 
 from msgspec import Struct
 
 from rostra.common.hints import SAVED_READS
+from rostra.gateway.http.request import Request
 from rostra.gateway.http.response import HttpResponse
 
 MAX_BYTES: Final = 16 << 20
@@ -20,12 +21,17 @@ KEY_BYTES: Final = 4096
 
 
 class CacheMiss(Struct, frozen=True):
-    """A request whose response is to be stored, if it has one of the ``statuses`` and was read with the token ``secret``."""
+    """A request whose response is to be stored, if it was read with the token of ``request``."""
 
     key: object
     version: object
-    secret: str
+    current_version: Callable[[], object]
+    request: Request
     statuses: Container[int]
+
+    def may_store(self, response: HttpResponse) -> bool:
+        """The version must not have changed during the request, because it can return: the same server may lead again."""
+        return response.status in self.statuses and self.current_version() == self.version
 
 
 class LastResponses:

@@ -124,8 +124,8 @@ class ResponseWriter(Struct, eq=False):
                 self.send_later(lambda: compressed(response))
                 return
             response = compressed_now(response)
-        if (miss := self._miss) is not None and response.status in miss.statuses:
-            self.listener.last_responses.store(miss.key, miss.version, response)
+        if (miss := self._miss) is not None and miss.may_store(response):
+            self.listener.last_responses.store(miss.key, (miss.version, miss.request.permissions), response)
         headers = (*response.headers, *self.listener.rules.headers)
         response_head = encode_head(response.status, headers, self.listener.date.now(), LENGTH % len(response.body), self.connection)
         if self.head.method == "HEAD":  # its response has the length of the body, but not the body

@@ -13,7 +13,9 @@ from rostra.agent.upstream.datacenters import DatacenterViews
 from rostra.common.hints import COUNT_VALID_S
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.access import AccessClient
-from rostra.gateway.http.response import DateHeader
+from rostra.gateway.api.base.versions import Versions
+from rostra.gateway.api.operator.status import StatusReads
+from rostra.gateway.http.response import DateHeader, HttpResponse
 from rostra.gateway.server.cycle import RequestCycle
 from rostra.local.servicer import AgentServicer
 from tests.support.waiting import until
@@ -333,3 +335,20 @@ async def test_a_catalog_that_lags_or_is_silent_gives_no_version(monkeypatch):
         monkeypatch.setattr(stream, "_on_report", lambda *_: None)
         stream._reported_at = asyncio.get_running_loop().time() - COUNT_VALID_S
         assert [await site.is_reused(target) for target in targets] == [False, False]
+
+
+async def test_a_response_is_not_kept_for_a_version_that_changed_meanwhile_and_returns(monkeypatch):
+    leaders = ["old", "", "old"]
+
+    async def lose_the_leader_once(self, request):
+        if len(leaders) == 3:
+            leaders.pop()
+        return HttpResponse(body=json.dumps(leaders[-1]).encode())
+
+    monkeypatch.setattr(Versions, "leader", lambda self, request: leaders[-1] or None)
+    monkeypatch.setattr(StatusReads, "leader", lose_the_leader_once)
+    async with running("separate", monkeypatch) as site:
+        assert await site.json("/v1/status/leader") == ""
+        leaders.pop()
+        assert await site.json("/v1/status/leader") == "old"
+        assert await site.is_reused("/v1/status/leader")
