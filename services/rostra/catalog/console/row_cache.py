@@ -8,7 +8,7 @@ anything is counted.
 """
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Mapping
 from operator import itemgetter
 from typing import Final
 
@@ -68,9 +68,9 @@ class HealthRows:
         self._standings: dict[str, HealthSummary | None] = {}
         """The health of each node that the current computation has visited. None if the caller may not see the node."""
 
-    async def services(self, names: Iterable[str] | None = None) -> list[ServiceRow]:
-        """Returns all services, or those with these ``names``, in no particular order. Names that differ only in case are one service, as
-        for DNS."""
+    async def services(self, names: Container[str] | None = None) -> list[ServiceRow]:
+        """Returns all services, or those with these lowercase ``names``, in no particular order. Names that differ only in case are one
+        service, as for DNS, with the spelling that sorts first."""
         async with self._lock:
             state, time_slice, current = self._start_pass(), TimeSlice(), {}
             as_of, index_of = state.applied_index, state.topics.of
@@ -78,7 +78,7 @@ class HealthRows:
             if self._sees_all and names is None and not self._has_listed and self._summary is None:
                 self._summary = await CheckSummary.of(state, time_slice)
             summary = self._summary
-            for number, name in enumerate(list(state.store.name_uses if names is None else names)):
+            for number, name in enumerate([each for each in state.store.name_uses if names is None or fold(each) in names]):
                 if number % CHECK_EVERY == 0 and time_slice.is_over():
                     await time_slice.next()
                 key = fold(name)

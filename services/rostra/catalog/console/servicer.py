@@ -220,7 +220,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         rows, node = self._row_cache.of(caller, time.monotonic()), fold(request.node)
         scan = instances(self._state.store, caller, rows, service=fold(request.service), node=node, service_id=fold(request.id))
         on_node = [row async for row in scan]
-        impacts = impact_of(on_node, await rows.services(row.instance.service.name for row in on_node))
+        impacts = impact_of(on_node, await rows.services({fold(row.instance.service.name) for row in on_node}))
         is_failed = (found := rows.node(node)) is not None and found.failed
         return console_pb2.GetNodeImpactResponse(meta=meta, services=map(impact_to_proto, impacts), failed=is_failed)
 

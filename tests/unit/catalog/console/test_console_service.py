@@ -177,6 +177,13 @@ async def test_what_would_be_left_without_a_node(world: World) -> None:
     assert [(each.service, each.usable, each.left) for each in response.services] == [("web", 2, 1)]
 
 
+async def test_the_impact_does_not_change_the_spelling_of_a_service(world: World) -> None:
+    for registration in (instance(1, name="Web"), instance(2, name="web")):
+        await world.client.register(registration)
+    assert [each.service for each in (await world.console.get_node_impact("n2")).services] == ["Web"]
+    assert [row.name for row in (await world.console.list_service_health(Services())).rows] == ["Web"]
+
+
 async def test_the_best_hit_is_first(world: World) -> None:
     for registration in (instance(1), instance(2, name="web-api"), instance(3, name="cobweb")):
         await world.client.register(registration)
