@@ -126,7 +126,8 @@ class Hint(Part):
         """Publishes a read index, valid until ``deadline`` on the ``uptime_s`` clock, for readers that expect the same ``scope``. The
         number 0 withdraws it. The entries after the index ``only_keys_after`` write nothing but keys; 0 if that is unknown."""
         self._last = number, deadline, scope, only_keys_after
-        self._write(_ONLY_KEYS_OFFSET, only_keys_after, deadline, f"{scope}/{number}")
+        if 0 < only_keys_after < number:  # otherwise no reader gains from it
+            self._write(_ONLY_KEYS_OFFSET, only_keys_after, deadline, f"{scope}/{number}")
         self._write(_INDEX_OFFSET, number, deadline, scope)
 
     def count_change(self, *subjects: str) -> None:
