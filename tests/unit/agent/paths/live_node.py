@@ -15,6 +15,8 @@ from rostra.agent import compose as builders
 from rostra.agent.compose.composition import compose
 from rostra.agent.directory import DataDirectory
 from rostra.common.model.identity import Identity
+from rostra.common.model.processes import AWAITS_TAG
+from rostra.common.model.servers import CLUSTER_TAG
 from rostra.config import load
 from rostra.gateway.server.cycle import RequestCycle
 from rostra.gateway.server.fast_path import FastPath
@@ -118,6 +120,11 @@ class LiveNode:
         built.control.node.own.started.set()
         self.hub = built.views and built.views.hub
 
+    def has_final_tags(self):
+        """A server changes its gossip tags twice after it has started, and each change ends the responses that depend on the members."""
+        tags = self.parts["gossip"].pools["lan"].local_member().tags
+        return tags.get(CLUSTER_TAG) and AWAITS_TAG not in tags
+
     @asynccontextmanager
     async def new_gateway(self):
         """Yields a client of an HTTP API that has read nothing yet."""
@@ -162,4 +169,5 @@ async def live_node(layout, monkeypatch):
         for roles in LAYOUTS[layout]:
             await node.start(stack, roles, flags, directory)
         await until(lambda: node.parts["catalog"].driver.state.store.checks and all(part.ready for part in node.parts.values()))
+        await until(node.has_final_tags)
         yield node
