@@ -291,7 +291,7 @@ def metrics() -> Page:
     yield (
         "In addition, every number that `rostra info` shows for gossip and consensus is a gauge with the label `group`: "
         '`rostra_gossip_members{group="serf_lan"}`, `rostra_consensus_commit_index{group="raft"}`. Those with a unit are in '
-        "milliseconds."
+        "milliseconds. `rostra_gossip_refused_<reason>` counts gossip input that was dropped because it is malformed or exceeds a limit."
     )
 
 
