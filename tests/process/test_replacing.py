@@ -184,7 +184,7 @@ def test_blocking_queries_get_an_answer(six: Deployment, role: str) -> None:
 @pytest.mark.parametrize("role", ["dns", "gateway"])
 def test_the_ports_are_in_use_for_a_process_of_another_directory(six: Deployment, role: str, tmp_path: Path) -> None:
     """For a gateway, the gRPC port: only that one has ``SO_REUSEPORT``."""
-    stranger = Running(six.program, tmp_path, [*six.commands[role], f"-data-dir={tmp_path / 'data'}", "-http-port=-1"])
+    stranger = Running(six.program, tmp_path, [*six.commands[role], f"-data-dir={tmp_path / 'data'}", f"-http-port={free_port(HOST)}"])
     try:
         assert stranger.wait(PATIENCE_S) == 1
         assert "Address already in use" in stranger.output

@@ -80,6 +80,13 @@ for module, names in MISSING.items():
         vars(module).pop(name, None)
 
 
+@replaces(os, "confstr")
+def _(original, name):
+    if name.startswith("CS_GNU_"):
+        raise ValueError("unrecognized configuration name")
+    return original(name)
+
+
 @replaces(os.path, "exists")
 def _(original, path):
     return not is_hidden(path) and original(path)
