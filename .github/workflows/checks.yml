@@ -52,8 +52,8 @@ jobs:
         # Each night, this job runs every stage of .ci/run full except "newest", and new seeds.
         stage: >-
           ${{ fromJSON(github.event_name == 'schedule'
-          && '["static", "site", "quick", "unit", "samples", "faults", "security", "operations", "sequences", "process", "interop",
-          "sdks", "locks", "browser", "containers", "matrix", "chart", "workloads", "package", "slow_clock", "seeds"]'
+          && '["static", "site", "quick", "unit", "samples", "faults", "security", "operations", "sequences", "process", "limits",
+          "interop", "sdks", "locks", "browser", "containers", "matrix", "chart", "workloads", "package", "slow_clock", "seeds"]'
           || '["static", "site", "quick", "unit", "samples"]') }}
     steps:
       - uses: actions/checkout@v7
