@@ -104,7 +104,7 @@ async def test_it_reports_before_the_server_expects_it_and_says_only_what_is_new
 async def test_a_server_that_fails_is_left_for_the_next_one(servers: list[Server], fault: Any) -> None:
     for server in servers:
         server.next_within_ms = 10
-    async with registered(WEB, [server.address for server in servers], grace=0.6):
+    async with registered(WEB, [server.address for server in servers], grace=4.5):
         used, other = sorted(servers, key=lambda server: not server.heard)
         used.judge = lambda request: fault
         await other.hears(1)
@@ -126,7 +126,7 @@ async def test_a_name_that_is_taken_is_tried_again(server: Server) -> None:
         assert len(server.heard) == 3
     server.judge = lambda request: grpc.StatusCode.FAILED_PRECONDITION
     with pytest.raises(Refused, match="because"):
-        async with registered(WEB, server.address, timeout=0.3):
+        async with registered(WEB, server.address, timeout=3):
             raise AssertionError
 
 

@@ -221,11 +221,12 @@ async def test_each_path_responds_as_a_consistent_read_does(layout, is_whole, mo
             asked = often + seldom[number % 4 :: 4]
             for request in requests:
                 await client.write(*request)
-            async with node.new_gateway() as new, node.new_gateway() as cold:
+            async with node.new_gateway() as new:
                 for read in rng.sample(asked, len(asked)):
                     await comparison.check(client, new, *read)
-                for read in rng.sample(asked, len(asked) // 5):  # only the first read of a name is a small read
-                    await comparison.check(cold, new, *read)
+                async with node.new_gateway() as cold:  # only now, because a gateway closes a connection that sends no request
+                    for read in rng.sample(asked, len(asked) // 5):  # only the first read of a name is a small read
+                        await comparison.check(cold, new, *read)
         assert set(+comparison.reached) == PATHS.keys() - {UNREACHED[layout]}
 
 

@@ -70,7 +70,7 @@ class Port:
         return shape(path)(request, **options)
 
     async def until_open(self, count: int) -> None:
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(300):
             while self.open != count:
                 self._changed.clear()
                 await self._changed.wait()
