@@ -32,8 +32,10 @@ def import_balancer_images(machine: Machine) -> None:
     programs = [peers / "sbin/haproxy", peers / "sbin/nginx", peers / "lib/nginx/modules/ngx_stream_module.so"]
     linked = subprocess.check_output(["ldd", *programs], env={"LD_LIBRARY_PATH": str(next(peers.glob("lib/*-linux-gnu")))}, text=True)
     root = machine.directory / "balancers"
-    for file in re.findall(r"/[^\s:]+", linked):
-        target = root / file.removeprefix(str(peers)).lstrip("/")
+    files = {file: root / file.removeprefix(str(peers)).lstrip("/") for file in re.findall(r"/[^\s:]+", linked)}
+    # The container has no ld.so.cache, so it finds libraries only in the default directories.
+    files |= {file: root / "lib" / name for name, file in re.findall(r"(\S+) => (/\S+)", linked)}
+    for file, target in files.items():
         target.parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(file, target)
     (root / "bin").mkdir()
