@@ -132,10 +132,10 @@ class NodeIdentity(Part):
             search.wrong_node_timer.start()
         elif decision is Decision.ACCEPT:
             search.wrong_node_timer.reset()
+            # A start forgets the cluster that gossip has forgotten, even if gossip responds only after the roles were built.
+            cluster = reported.cluster or (known.cluster if search.is_confirmed else "")
             search.is_confirmed = True
-            self._facts = replace(
-                known, cluster=reported.cluster or known.cluster, joined_cluster=reported.joined_cluster or known.joined_cluster
-            )
+            self._facts = replace(known, cluster=cluster, joined_cluster=reported.joined_cluster or known.joined_cluster)
             if not rules.awaits_cluster(search.setup, known, reported):
                 self._facts = replace(self._facts, seen_at_s=reported.seen_at_s)
                 self._checked_failures = failures

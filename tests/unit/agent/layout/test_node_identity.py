@@ -311,6 +311,31 @@ async def test_a_process_stores_the_cluster_that_forms_after_its_start(tmp_path)
     assert stored_facts(process.file).cluster == "ours"
 
 
+@pytest.mark.parametrize("is_gossip_late", [False, True])
+@pytest.mark.parametrize("role", ["catalog", "dns"])
+@in_virtual_time
+async def test_a_process_starts_afresh_with_a_gossip_that_forgot_the_cluster(tmp_path, role, is_gossip_late):
+    process = Process(tmp_path, role, stored=NodeFacts(NODE, cluster="former"))
+    process.peer.status = None if is_gossip_late else status_of(cluster="")
+    running = await process.start()
+    process.peer.status = status_of(cluster="")
+    assert not await ends(running)
+    assert process.own.pinned_cluster() == ""
+    process.peer.status = status_of()
+    assert not await ends(running)
+    assert stored_facts(process.file).cluster == "ours"
+
+
+@in_virtual_time
+async def test_a_running_process_keeps_its_cluster_if_only_gossip_forgets_it(tmp_path):
+    process = Process(tmp_path, "catalog")
+    running = await process.start()
+    process.peer.status = status_of(cluster="")
+    process.own.link_failures += 1
+    assert not await ends(running)
+    assert process.own.pinned_cluster() == "ours"
+
+
 def test_only_consensus_in_development_mode_would_lose_its_log_in_a_restart():
     assert setup_of(loaded("consensus", "-dev")).has_log_in_memory
     assert not setup_of(loaded("consensus")).has_log_in_memory
