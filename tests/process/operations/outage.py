@@ -186,7 +186,8 @@ class Outage(ExitStack):
 
     @claim("Member lists fail")
     def _has_no_members(self):
-        assert self.own.ask("agent/members", timeout=30).status_code == 500
+        """The gateway repeats its last list until the hint of a frozen gossip expires. It then holds the request before it fails it."""
+        eventually(lambda: self.own.ask("agent/members", timeout=30).status_code == 500, FAILOVER_S, "the member list fails")
 
     @claim("No DNS on this node")
     def _has_no_dns(self):

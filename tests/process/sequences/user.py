@@ -27,7 +27,8 @@ GLANCE_S = 0.25
 """The timeout of a request that is repeated anyway."""
 HEALTHY_INSTANCES = 4
 CHECK_INTERVAL_S = 2
-NOTICE_S = 5 * CHECK_INTERVAL_S
+NOTICE_S = 20 + 2 * CHECK_INTERVAL_S
+"""After a restart of less than 20 s, a check keeps its status until its first run."""
 
 
 class Violation(Exception):
