@@ -57,7 +57,7 @@ def test_servers_and_clients_name_the_restore_which_ends_it(tmp_path: Path, chan
             client.api.act_for(site.token)
             assert server.api.ask("DELETE", f"/v1/acl/token/{token['AccessorID']}").is_success
             assert says(client, "access", "Their IDs: web.").startswith("warning")
-            says(server, "access", "client: The token")
+            assert says(server, "elsewhere", "client: The token").startswith("passing")
 
 
 @pytest.mark.parametrize("name", ["server", "new"])
