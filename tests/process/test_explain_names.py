@@ -93,8 +93,11 @@ def test_it_asks_the_process_that_has_the_port(tmp_path: Path) -> None:
         eventually(lambda: node.run("explain", "consul").returncode == 0, SOON_S)
         site.token = ""
         assert 'the token lacks node:read on "n1"' in node.run("explain", "n1.node.consul").stderr
-        assert node.api.get("/v1/console/dns?name=consul.service.consul").json()["result"] is None
+        hidden = node.api.get("/v1/console/dns?name=consul.service.consul").json()
+        assert (hidden["result"], hidden["node"]) == (None, "")
         site.token = "root"
+        node.api.act_for("root")
+        assert node.api.get("/v1/console/dns?name=consul.service.consul").json()["node"] == "n1"
         node.process.send(signal.SIGSTOP)
         assert node.run("explain", "consul").returncode == 2
 

@@ -38,7 +38,7 @@ class DnsCheck(EndpointGroup):
             result = _NO_RESPONSE.get(dns_outage(self._backends.processes())) or await lookups.resolve(text)
         return {
             **msgspec.structs.asdict(name),
-            "node": self._settings.node_name,
+            "node": "" if hidden_from(request, node=self._settings.node_name) else self._settings.node_name,
             "is_remote": name.datacenter.lower() not in ("", self._settings.datacenter.lower()),
             "domains": [each.strip(".") for each in self._settings.domains if each.strip(".")],
             "result": result and {**msgspec.structs.asdict(result), "failed": result.is_failure},
