@@ -138,9 +138,9 @@ class Judge:
         direct, through = (each.results([*case.served, *case.others, *invented], len(case.boxes)) for each in (self.direct, self.through))
         return {request: {each.removesuffix(PRIVATE) for each in responses} for request, responses in direct.items()}, through
 
-    def status(self) -> str:
+    def status(self, subject: str = "sources") -> str:
         verdicts = self.api.get("/v1/console/status").json()["verdicts"]
-        return "".join(f"{each['text']} {each['advice']}" for each in verdicts if each["subject"] == "sources")
+        return "".join(f"{each['text']} {each['advice']}" for each in verdicts if each["subject"] == subject)
 
     def _compare(self, case: Case) -> tuple[Results, Results]:
         direct, through = self.results(case)

@@ -81,7 +81,8 @@ def test_two_projects_on_two_machines_are_kept_apart_and_named() -> None:
     case.boxes[1].machine = 1
     with judge.running(StandIn(own_directory(), machines=2), this_rostra(), this_rostra()):
         judge.judge(case)
-        eventually(lambda: "n0, n1: " in judge.status() and "blog and wiki" in judge.status(), LIMIT_S, "both nodes report it")
+        eventually(lambda: "n0: " in judge.status() and "blog and wiki" in judge.status(), LIMIT_S, "this node reports it")
+        eventually(lambda: "n1: Containers in different" in judge.status("elsewhere"), LIMIT_S, "the other node reports it")
 
 
 @isolated
