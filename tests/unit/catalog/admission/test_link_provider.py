@@ -157,10 +157,11 @@ async def test_policies_that_show_no_instance_cause_a_warning(world):
 
 async def test_an_invitation_admits_one_key_which_may_repeat_its_request(world):
     invitation = await invite(world)
-    keys = (b"key", b"key", b"other")
-    first, repeated, other = await asyncio.gather(*(admit(world, invitation, key) for key in keys), return_exceptions=True)
-    assert first == repeated == await admit(world, invitation)
-    assert "already used" in str(other)
+    keys = (b"one", b"one", b"two", b"two")
+    results = await asyncio.gather(*(admit(world, invitation, key) for key in keys), return_exceptions=True)
+    first, repeated, *others = sorted(results, key=lambda each: isinstance(each, Exception))  # either key can win
+    assert first == repeated == await admit(world, invitation, first.membership.key)
+    assert all("already used" in str(each) for each in others)
     with pytest.raises(PermissionDenied, match="already used"):
         await world.role.link_provider.check(invitation.secret, 0)
 
