@@ -33,8 +33,8 @@ ROUNDS: Final = 11
 COLD_SERVICES: Final = 1000
 FIRST_COLD: Final = HOT_SERVICES + (ROUNDS + 1) * NEW_NAMES
 SETTLE_S: Final = 2.0
-QUIET_SHARE: Final = 0.05
-"""Of a core."""
+QUIET_SHARE: Final = 0.1
+"""Of a core. On a slow machine, five idle services use more than half of this."""
 IDLE_S: Final = 30.0
 """An agent reduces its traffic only after some time without requests. So it rests for half of this time before it is measured."""
 
