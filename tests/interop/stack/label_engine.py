@@ -41,18 +41,18 @@ class Listeners:
         if protocol == "udp":
             self._open.append(self.call(self._loop.create_datagram_endpoint(partial(_Datagrams, name + note), sock=bound))[0])
         else:
-            self._open.append(self.call(asyncio.start_server(partial(self._answer, name, note), sock=bound)))
+            self._open.append(self.call(asyncio.start_server(partial(self._answer, name, note, self.checked), sock=bound)))
 
     async def clear(self) -> None:
         while self._open:
             self._open.pop().close()
-        self.checked.clear()
+        self.checked = set()  # a connection that is still open must not count for the next case
 
-    async def _answer(self, name: str, note: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _answer(self, name: str, note: str, checked: set[str], reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.closing(writer), contextlib.suppress(OSError, EOFError):
             path = await _path(reader)
             if path == "/health":
-                self.checked.add(name + note)
+                checked.add(name + note)
             writer.write(_REDIRECT if path == "/moved" else _response(200, f"{name} {path}{note}"))
 
 
