@@ -98,7 +98,7 @@ def fragile(monkeypatch: pytest.MonkeyPatch) -> Iterator[Agent]:
         thread.join()
     monkeypatch.setattr(lock_recipe, "RETRY_S", 0.0)
     for left in threading.enumerate():  # they would use what later tests replace
-        if left.name in ("_keep", "_hold"):
+        if left.name in (lock._acquire_and_watch.__name__, lock.Renewal._renew_periodically.__name__):
             left.join()
 
 
