@@ -7,6 +7,7 @@ from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
 
+from rostra.catalog.agentless import registry
 from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.common.model.access import ServiceIdentity, SetAccess, Token
 from rostra.common.model.catalog import HealthStatus
@@ -15,10 +16,10 @@ from rostra.common.role_clients import heartbeat_outbox
 from rostra.common.role_clients.agent import AgentClient
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.rpc.caller import acting_for
-from rostra.errors import BadRequest, Busy, NoLeader, NotFound, PermissionDenied
+from rostra.errors import BadRequest, Busy, NoLeader, NotFound, NotLeader, PermissionDenied
 from rostra.gateway.status.runners import agentless_verdict
 from rostra.gateway.status.verdicts import State
-from rostra.v1.agentless_pb2 import ReportReplicaRequest, ReportReplicaResponse
+from rostra.v1.agentless_pb2 import CarriedHeartbeat, ReportReplicaRequest, ReportReplicaResponse
 from tests.support.virtual_time import in_virtual_time
 
 from ..guarded import settings, token
@@ -52,6 +53,36 @@ async def test_a_backlog_travels_in_few_reports(monkeypatch):
         world.replica.link.delay_s, world.replica.link.calls = 1.0, 0
         responses = await asyncio.gather(*map(world.replica.beat, names * 2))
         assert ({each.ttl_ms for each in responses}, world.replica.link.calls) == ({10_000}, 3)
+
+
+@in_virtual_time
+async def test_a_long_report_is_not_slowed_by_a_flood_of_writes(monkeypatch):
+    monkeypatch.setattr(registry, "REPORT_SLICE_S", 0)
+    async with leading() as world:
+        await register(world, *(names := [str(number) for number in range(40)]))
+        wait = world.role.agentless._reads.wait
+
+        async def wait_for_the_backlog(consistency):
+            return await asyncio.sleep(1, await wait(consistency))
+
+        monkeypatch.setattr(world.role.agentless._reads, "wait", wait_for_the_backlog)
+        async with asyncio.timeout(3):
+            responses = await asyncio.gather(*map(world.replica.beat, names))
+        assert {each.ttl_ms for each in responses} == {10_000}
+
+
+@in_virtual_time
+async def test_a_server_that_stops_leading_during_a_report_does_not_confirm_it(monkeypatch):
+    monkeypatch.setattr(registry, "REPORT_SLICE_S", 0)
+    async with leading() as world:
+        await register(world, "a")
+        monkeypatch.setattr(registry, "take_turn", lambda kind: asyncio.sleep(1))
+        heartbeat = CarriedHeartbeat(request={"update_ttl": {"check_id": "service:a", "status": "HEALTH_STATUS_PASSING"}})
+        report = asyncio.create_task(world.role.agentless.renew_all([heartbeat] * 5))
+        await asyncio.sleep(2.5)
+        world.consensus.lead(2, here=False)
+        with pytest.raises(NotLeader):
+            await report
 
 
 @in_virtual_time
