@@ -14,6 +14,7 @@ import httptools
 from rostra.agent import compose as builders
 from rostra.agent.compose.composition import compose
 from rostra.agent.directory import DataDirectory
+from rostra.common.model.access import digest
 from rostra.common.model.identity import Identity
 from rostra.common.model.processes import AWAITS_TAG
 from rostra.common.model.servers import CLUSTER_TAG
@@ -169,5 +170,6 @@ async def live_node(layout, monkeypatch):
         for roles in LAYOUTS[layout]:
             await node.start(stack, roles, flags, directory)
         await until(lambda: node.parts["catalog"].driver.state.store.checks and all(part.ready for part in node.parts.values()))
+        await until(lambda: node.parts["catalog"].driver.state.store.access.tokens.find(digest(ROOT)))
         await until(node.has_final_tags)
         yield node
